@@ -248,7 +248,7 @@ func (m *Member) start(first hoststate.Initial) error {
 	}
 	m.membership = membership.NewManager(m.ctx, membership.Config{
 		Self: m.self(), Group: m.identity.Cluster, State: state, Replica: r,
-		Addresses: m.addresses, Client: &m.client, Logger: m.cfg.Logger,
+		Addresses: m.addresses, Client: &m.client, Witness: m.witness, Logger: m.cfg.Logger,
 		Quorum: quorum.Checker{
 			Ping: m.witness.Ping, Progress: r.Progress, ElectionTimeout: m.cfg.electionTimeout(),
 		},

@@ -104,8 +104,10 @@ func (g witnessGroup) State() witnessctl.State {
 
 func (g witnessGroup) Replica() *replica.Member { return g.m.replicaOrNil() }
 
-func (g witnessGroup) Context(s witnessctl.Setting) []byte {
-	out, _ := json.Marshal(hoststate.MemberChange{Witness: &s}) // cannot fail
+func (g witnessGroup) Context(base []byte, s witnessctl.Setting) []byte {
+	change := hoststate.MemberChange{Witness: &s}
+	_ = json.Unmarshal(base, &change) // fails only if base is empty
+	out, _ := json.Marshal(change)    // cannot fail
 	return out
 }
 

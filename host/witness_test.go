@@ -105,6 +105,15 @@ func testWitness(t *testing.T, g *group) {
 		t.Fatal(err)
 	}
 	g.awaitWitness("b", func(s host.WitnessStatus) bool { return s.State == "suspended" })
+
+	configB.Join = []string{"b:1"}
+	g.start("c", configB)
+	g.awaitWitness("b", func(s host.WitnessStatus) bool {
+		if s.State == "pending" {
+			t.Fatal("the group has two voters, but no witness")
+		}
+		return atRest(s)
+	})
 }
 
 func TestWitnessIsFencedByForceNewCluster(t *testing.T) { withFakeClock(t, testWitnessIsFenced) }

@@ -52,6 +52,7 @@ type Config struct {
 	Addresses Addresses
 	Client    *probe.Client
 	Quorum    quorum.Checker
+	Witness   *witnessctl.Controller
 	// StoppedError returns the error for a call that the member's stop has interrupted.
 	StoppedError func() error
 	Logger       *slog.Logger
@@ -218,12 +219,11 @@ func (m *Manager) Reconfigure(ctx context.Context, index group.Index, c Change) 
 		}
 	}
 	now := m.cfg.State.Position().Config
-	change = witnessctl.Adjust(now, change)
 	if !c.Force {
-		if err := m.cfg.Quorum.Check(ctx, now, change); err != nil {
+		if err := m.cfg.Quorum.Check(ctx, now, witnessctl.Adjust(now, change)); err != nil {
 			return err
 		}
 	}
-	_, err = m.cfg.Replica.Reconfigure(ctx, change)
+	_, err = m.cfg.Witness.ChangeMembers(ctx, change, m.cfg.Replica.Reconfigure)
 	return err
 }

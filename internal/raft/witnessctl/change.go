@@ -29,6 +29,8 @@ const (
 	changeTimeout = time.Minute
 	// quorumTimeout limits each wait for a quorum within a change.
 	quorumTimeout = 10 * time.Second
+	// resumeTimeout limits the delay that a new witness adds to a change of members.
+	resumeTimeout = 3 * time.Second
 	// retryInterval is the delay before a change that lost against another one is retried.
 	retryInterval = 20 * time.Millisecond
 )
@@ -153,6 +155,19 @@ func (s State) successor(id group.MemberID, location string) Setting {
 func (c *Controller) install(
 	ctx context.Context, state State, location, local string,
 ) (Setting, error) {
+	next, err := c.createRecord(ctx, state, location, local)
+	if err != nil {
+		return Setting{}, err
+	}
+	err = c.reconfigure(ctx, state, next)
+	c.finishAddition(ctx, next, local, err)
+	return next, err
+}
+
+// createRecord creates the record of a new witness, which the voters in state can use.
+func (c *Controller) createRecord(
+	ctx context.Context, state State, location, local string,
+) (Setting, error) {
 	next := state.successor(replica.NewWitnessID(), location)
 	if state.Config.Witness == 0 && c.isFenced(ctx, next.PreviousID) {
 		// The next recovery would take the fence of this group's own start for that of a rival.
@@ -161,18 +176,21 @@ func (c *Controller) install(
 	if err := c.cfg.Provider.Create(ctx, c.cfg.Cluster, next.ID, local); err != nil {
 		return Setting{}, rejected("%w", err)
 	}
-	err := c.checkShared(ctx, state, next)
-	if err == nil {
-		err = c.reconfigure(ctx, state, next)
-	}
-	if errors.Is(err, ErrRejected) || lostRace(err) {
-		_ = c.cfg.Provider.Delete(ctx, c.cfg.Cluster, next.ID, local) // a leftover is harmless
-	}
-	if err != nil {
+	if err := c.checkShared(ctx, state, next); err != nil {
+		c.finishAddition(ctx, next, local, err)
 		return Setting{}, err
 	}
-	c.cfg.Logger.Info("added a witness", "witness-id", next.ID.String(), "location", location)
 	return next, nil
+}
+
+// finishAddition logs a witness that was added, and deletes the record of one that never will be.
+func (c *Controller) finishAddition(ctx context.Context, s Setting, local string, err error) {
+	switch {
+	case err == nil:
+		c.cfg.Logger.Info("added a witness", "witness-id", s.ID.String(), "location", s.Location)
+	case errors.Is(err, ErrRejected), errors.Is(err, group.ErrNotStarted), lostRace(err):
+		_ = c.cfg.Provider.Delete(ctx, c.cfg.Cluster, s.ID, local) // a leftover is harmless
+	}
 }
 
 // checkShared checks that the other voters can use a new record. An unmounted directory would
@@ -210,7 +228,7 @@ func (c *Controller) remove(ctx context.Context, state State) (Setting, error) {
 func (c *Controller) reconfigure(ctx context.Context, state State, next Setting) error {
 	return c.propose(ctx, replica.Reconfiguration{
 		If: state.ConfigIndex, AddWitness: next.ID, RemoveWitness: state.Config.Witness,
-		Context: c.cfg.Group.Context(next),
+		Context: c.cfg.Group.Context(nil, next),
 	})
 }
 

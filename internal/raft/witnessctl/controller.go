@@ -10,7 +10,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/kvorum/kvorum/internal/raft/quorum"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -54,8 +53,8 @@ type Group interface {
 	State() State
 	// Replica returns the member's replica, or nil if it has none.
 	Replica() *replica.Member
-	// Context encodes a new Setting as the context of a configuration change.
-	Context(Setting) []byte
+	// Context adds a new Setting to the context of a configuration change, which may be empty.
+	Context(base []byte, s Setting) []byte
 	// Peer returns the name of another member and a connection to its peer port.
 	Peer(id group.MemberID) (name string, conn grpc.ClientConnInterface, err error)
 }
@@ -142,13 +141,3 @@ func (c *Controller) localLocation(s Setting) string {
 
 // IsUseful reports whether a witness helps a group with this number of voters.
 func IsUseful(voters int) bool { return voters == 2 || voters == 4 }
-
-// Adjust extends a change of members so that it also suspends the witness if necessary. In a
-// separate change, a group that is left with one member and a lost witness would have no quorum.
-func Adjust(config group.Configuration, r replica.Reconfiguration) replica.Reconfiguration {
-	voters := len(quorum.After(config, r).Voters)
-	if config.Witness != 0 && voters > 0 && !IsUseful(voters) {
-		r.RemoveWitness = config.Witness
-	}
-	return r
-}

@@ -29,7 +29,7 @@ func (c *Controller) Healthy() bool {
 func (c *Controller) Follow(ctx context.Context, connected bool) (pending bool, err error) {
 	r, s := c.cfg.Group.Replica(), c.cfg.Group.State()
 	c.flush(ctx, r, s)
-	model, theirs, expected := c.model(s)
+	_, theirs, expected := c.model(s)
 	if theirs == nil { // a restored model may not have added its witness yet
 		return false, nil
 	}
@@ -45,9 +45,7 @@ func (c *Controller) Follow(ctx context.Context, connected bool) (pending bool, 
 		_, err = c.remove(ctx, s)
 	case !expected:
 	case s.Config.Witness == 0, s.Setting.Location != theirs.Location, lost:
-		if err = model.checkRecord(ctx, theirs.ID); err == nil {
-			_, err = c.install(ctx, s, theirs.Location, model.localLocation(*theirs))
-		}
+		err = c.installExpected(ctx, s)
 	}
 	c.setSetupErr(err)
 	return expected && !c.Healthy(), err

@@ -100,21 +100,18 @@ func (c *Controller) reconcile(ctx context.Context) (again bool, err error) {
 }
 
 // converge makes the change that isDue has found to be necessary.
-func (c *Controller) converge(ctx context.Context, s State) (err error) {
-	switch {
-	case s.Config.Witness != 0:
+func (c *Controller) converge(ctx context.Context, s State) error {
+	if s.Config.Witness != 0 {
 		return c.propose(ctx, Adjust(s.Config, replica.Reconfiguration{If: s.ConfigIndex}))
-	case s.Setting == nil:
-		_, err = c.install(ctx, s, c.cfg.Location, c.cfg.Location)
-		return err
 	}
-	// The record of the suspended witness shows which path leads to the location on this member.
-	store, err := c.Store(s.Setting.ID)
-	if err != nil {
-		return err
+	return c.installExpected(ctx, s)
+}
+
+func (c *Controller) installExpected(ctx context.Context, s State) error {
+	location, local, err := c.expectedLocation(ctx, s)
+	if err == nil && location != "" {
+		_, err = c.install(ctx, s, location, local)
 	}
-	_, _, _ = store.Load(ctx) // if it is gone, the replicated location is tried
-	_, err = c.install(ctx, s, s.Setting.Location, c.localLocation(*s.Setting))
 	return err
 }
 

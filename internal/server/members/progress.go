@@ -47,7 +47,7 @@ func (c cluster) CheckQuorum(ctx context.Context, r replica.Reconfiguration) err
 }
 
 func (c cluster) Reconfigure(ctx context.Context, r replica.Reconfiguration) (any, error) {
-	return c.Engine.Reconfigure(ctx, witnessctl.Adjust(c.MemberTable().Config, r))
+	return c.witness.ChangeMembers(ctx, r, c.Engine.Reconfigure)
 }
 
 func (c cluster) Within(ctx context.Context) (context.Context, context.CancelFunc) {

@@ -153,8 +153,13 @@ func (g storeGroup) State() witnessctl.State {
 	}
 }
 
-func (g storeGroup) Context(s witnessctl.Setting) []byte {
-	return store.EncodeMemberChange(store.MemberChange{Witness: (*store.WitnessSetting)(&s)})
+func (g storeGroup) Context(base []byte, s witnessctl.Setting) []byte {
+	change, err := store.DecodeMemberChange(base)
+	if err != nil {
+		return base // the store rejects the change with this error
+	}
+	change.Witness = (*store.WitnessSetting)(&s)
+	return store.EncodeMemberChange(change)
 }
 
 func (g storeGroup) Peer(id group.MemberID) (string, grpc.ClientConnInterface, error) {

@@ -78,6 +78,8 @@ quick)
   holds SHRINK 3 4 -DCHANGES_ONLY
   holds REPLACE_MEMBER 2 4 -DCHANGES_ONLY
   holds GROW 2 4 -DCHANGES_ONLY
+  holds RESUME_ON_PROMOTION 3 4 -DCHANGES_ONLY
+  holds RESUME_ON_REMOVAL 2 4 -DCHANGES_ONLY
   ;;
 *)
   echo "usage: $0 [quick | FLAG...]" >&2

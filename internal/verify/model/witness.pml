@@ -87,6 +87,16 @@
 #define CHANGES 2
 #define INCOMING(k) (k == 0 -> (A|B|W) : (A|B|C))
 #define OUTGOING(k) (k == 1 -> (A|B|W) : 0)
+#elif defined(RESUME_ON_PROMOTION)
+#define N 2
+#define CHANGES 2
+#define INCOMING(k) (k == 0 -> A : (A|B|W))
+#define OUTGOING(k) (k == 1 -> A : 0)
+#elif defined(RESUME_ON_REMOVAL)
+#define N 3
+#define CHANGES 2
+#define INCOMING(k) (k == 0 -> (A|B|C) : (A|B|W))
+#define OUTGOING(k) (k == 1 -> (A|B|C) : 0)
 #else
 #error "select a cluster, for example with -DTWO"
 #endif

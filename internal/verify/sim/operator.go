@@ -170,6 +170,10 @@ func (w *world) fill(c *change, m *member, at group.Position) bool {
 		w.rng.IntN(4) > 0 {
 		c.RemoveWitness = config.Witness // as the server does
 	}
+	if n := len(after(config, c.Reconfiguration).Voters); w.profile.witness.enabled &&
+		config.Witness == 0 && (n == 2 || n == 4) && n != len(voters) {
+		c.AddWitness = w.witnesses.create()
+	}
 	return len(c.Add)+len(c.Learn)+len(c.Remove) > 0 &&
 		w.hasQuorum(after(config, c.Reconfiguration))
 }
