@@ -7,6 +7,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"syscall"
 	"testing"
 	"testing/cryptotest"
 	"testing/synctest"
@@ -50,6 +51,8 @@ func Run(t *testing.T, seed uint64, main func(*World), report func() int) {
 	cryptotest.SetGlobalRandom(t, seed)
 	time.Local = time.UTC
 	debug.SetGCPercent(-1)
+	// The heap reuses this block. With small pages, page faults take a third of a seed's time.
+	_ = syscall.Madvise(make([]byte, 1<<30), syscall.MADV_HUGEPAGE)
 	runtime.GC()
 	runtime.GC() // a sync.Pool outlasts one collection
 	synctest.Test(t, func(*testing.T) {
