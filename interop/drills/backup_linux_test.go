@@ -31,7 +31,12 @@ func restoreSnapshot(d *drill) {
 		d.admin("snapshot", "save", "--all", backup)
 		d.run("snapshot", "status", backup)
 	})
-	d.lose(d.Members...)
+	if d.has(archive) {
+		d.awaitArchive()
+	}
+	if d.lose(d.Members...); d.has(archive) { // without a bump, it would repeat archived revisions
+		d.restoreByMistake("snapshot", "restore", backup, "--fence", "--archive="+d.path("archive"))
+	}
 	d.importSnapshot(backup)
 }
 
@@ -185,7 +190,21 @@ func pointInTime(d *drill) {
 
 func (d *drill) restoreFromArchive(point ...string) {
 	command := []string{"restore", "--from=" + d.path("archive"), "--all", "--fence"}
+	if oneOf(false, true) {
+		d.restoreByMistake(append(command, "--at=2001-01-01T00:00:00Z")...)
+		d.restoreByMistake("restore", "--from="+d.path("archive"), "--rev=999999999")
+	}
 	d.restoreAll(append(command, point...)...)
+}
+
+// restoreByMistake runs a restore that must fail, and leave nothing in the way of the next one.
+func (d *drill) restoreByMistake(command ...string) {
+	m := d.Members[0]
+	_, err := d.try(append(command, "--name="+m.Name, "--data-dir="+m.Dir,
+		"--initial-cluster="+harness.InitialCluster(m))...)
+	if err == nil {
+		d.T.Fatalf("kvorum accepts %q", command)
+	}
 }
 
 // archivePoint returns the flag for a time after which the archive has unwanted changes.

@@ -39,9 +39,8 @@ func TestSimulatedMistakes(t *testing.T) {
 		First: []string{
 			"autopilot 2: stop a, write, stop b, force a, start a, write, join b, write, " +
 				"kill b, write, kill a, recover b, start b, write, join a, write",
-			"store 3: write, write, stop abc, unmount abc, start abc, write, stop abc, recover " +
-				"c, " +
-				"start c, write, mount a, start a, write",
+			"store 3: write, write, stop abc, unmount abc, start abc, write, stop abc, " +
+				"recover c, start c, write, mount a, start a, write",
 		},
 		Generate: func(seed uint64) string { return Generate(seed).String() },
 		Accepts:  func(story string) bool { return !strings.Contains(story, "+") },
