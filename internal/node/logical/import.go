@@ -136,7 +136,8 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 	var endUnknown bool
 	if from.Revision == 0 && from.UnixNanos == 0 {
 		if endUnknown = source.EndUnknown; source.live() {
-			endUnknown = !c.roster.awaitLeader(ctx, source)
+			_, led := c.roster.await(ctx, source, spreadTimeout, hasLeader)
+			endUnknown = !led
 		}
 		latest = c.roster.awaitArchive(ctx, source)
 	}

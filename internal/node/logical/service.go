@@ -2,6 +2,7 @@ package logical
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -107,7 +108,13 @@ func (s *service) planner(ctx context.Context, v *view, e *Entry) *planner {
 // checkMove rejects a move that cannot begin, because the entry must keep naming the machines that
 // have the data.
 func (s *service) checkMove(ctx context.Context, e, next *Entry) error {
-	if len(without(e.Machines, next.Machines...)) > 0 && !s.roster.awaitLeader(ctx, e) {
+	if len(without(e.Machines, next.Machines...)) == 0 {
+		return nil
+	}
+	// A leader that this machine cannot reach may still have its followers.
+	machines, _ := s.roster.await(ctx, e, spreadTimeout, hasLeader)
+	isLed := func(m *machineStatus) bool { return m.Clusters[e.ID].Member.GetHasLeader() }
+	if !slices.ContainsFunc(machines, isLed) {
 		return rejected("logical cluster %s has no leader, so its data cannot be copied: "+
 			"start its machines (%s) or, if their data is lost, run \"kvorum recover --all\"",
 			e.Name, strings.Join(e.Machines, ", "))

@@ -99,12 +99,6 @@ func (r *roster) await(
 	}
 }
 
-// awaitLeader reports whether a cluster has a leader, or elects one within spreadTimeout.
-func (r *roster) awaitLeader(ctx context.Context, e *Entry) bool {
-	_, ok := r.await(ctx, e, spreadTimeout, hasLeader)
-	return ok
-}
-
 func hasSpread(e *Entry, machines []*machineStatus) bool {
 	return !slices.ContainsFunc(machines, func(s *machineStatus) bool {
 		return s.err == nil && s.Clusters[e.ID].Version < e.Version
