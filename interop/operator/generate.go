@@ -20,6 +20,9 @@ func Generate(seed uint64) Sequence {
 		g.Bucket = pick(g, SlowBucket, ThrottledBucket)
 	}
 	first, second := pick(g, g.mistakes()...), pick(g, g.mistakes()...)
+	if g.Host && g.chance(40) {
+		g.rollingRestart(g.Size > 1 && g.chance(50))
+	}
 	g.incident(first)
 	for range pick(g, 1, 1, 2) {
 		g.incident(pick(g, first, second))
@@ -89,6 +92,17 @@ func (g *generator) incident(mistake Action) {
 		g.disaster(mistake)
 	default:
 		g.outage(mistake)
+	}
+}
+
+// rollingRestart is the planned work of package drills, for a program that lacks kvorum's commands.
+func (g *generator) rollingRestart(newDisks bool) {
+	for _, m := range g.production().list() {
+		g.add(Stop, only(m))
+		if g.add(Write, 0); newDisks {
+			g.add(Wipe, only(m))
+		}
+		g.start(only(m))
 	}
 }
 
