@@ -70,3 +70,6 @@ require (
 replace github.com/kvorum/kvorum/interop => ../interop
 
 replace github.com/kvorum/kvorum => ../
+
+// Use the main module's version, or Pebble and all its importers are compiled a second time.
+replace golang.org/x/exp => golang.org/x/exp v0.0.0-20230626212559-97b1e661b5df

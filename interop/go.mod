@@ -146,3 +146,6 @@ tool (
 	go.etcd.io/etcd/etcdctl/v3
 	go.etcd.io/etcd/etcdutl/v3
 )
+
+// Use the main module's version, or Pebble and all its importers are compiled a second time.
+replace golang.org/x/exp => golang.org/x/exp v0.0.0-20230626212559-97b1e661b5df

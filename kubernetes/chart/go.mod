@@ -194,3 +194,9 @@ require (
 replace github.com/kvorum/kvorum => ../../
 
 tool helm.sh/helm/v4/cmd/helm
+
+// Use the main module's versions, or Pebble and all its importers are compiled a second time.
+replace (
+	github.com/klauspost/compress => github.com/klauspost/compress v1.20.1
+	golang.org/x/exp => golang.org/x/exp v0.0.0-20230626212559-97b1e661b5df
+)

@@ -14,7 +14,8 @@ var dependencyRow = regexp.MustCompile("(?m)^\\| `([^`]+)` \\|")
 // documented returns the modules that the dependency page lists.
 func documented(t *testing.T) []string {
 	var out []string
-	for _, match := range dependencyRow.FindAllStringSubmatch(readFile(t, "docs/internals/dependencies.md"),
+	for _, match := range dependencyRow.FindAllStringSubmatch(readFile(t,
+		"docs/internals/dependencies.md"),
 		-1) {
 		out = append(out, match[1])
 	}
@@ -87,6 +88,34 @@ func TestEveryImportIsOfADocumentedModule(t *testing.T) {
 			}) {
 				t.Errorf("%s imports %s: add its module, with its purpose, to "+
 					"docs/internals/dependencies.md", f.path, importPath)
+			}
+		}
+	}
+}
+
+// moduleVersion matches the end of a requirement or of a replacement in a go.mod file.
+var moduleVersion = regexp.MustCompile(`(?m)(\S+) (v\d\S+)( // indirect)?$`)
+
+// TestModulesShareVersions checks the modules that import the main module. One different version
+// makes the go command compile and analyze every package that depends on it a second time.
+func TestModulesShareVersions(t *testing.T) {
+	versions := func(file string) map[string]string {
+		out := make(map[string]string)
+		for _, match := range moduleVersion.FindAllStringSubmatch(readFile(t, file), -1) {
+			out[match[1]] = match[2] // the replacements come last
+		}
+		return out
+	}
+	want := versions("go.mod")
+	for _, file := range files(t, "go.mod") {
+		got := versions(file)
+		if got[module] == "" {
+			continue
+		}
+		for m, version := range got {
+			if want[m] != "" && version != want[m] {
+				t.Errorf("%s has %s %s, but the main module has %s: upgrade the main module, "+
+					"or add a replace directive", file, m, version, want[m])
 			}
 		}
 	}
