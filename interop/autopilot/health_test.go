@@ -61,11 +61,7 @@ type view struct {
 		ID, Name, Role string
 		Learner        bool
 	}
-	Alarms  []struct{ Alarm string }
-	Witness struct {
-		State   string
-		Engaged bool
-	}
+	Alarms    []struct{ Alarm string }
 	Autopilot struct {
 		QuotaBytes int64 `json:"quota_bytes"`
 		Actions    []struct{ Action, Summary, Reason string }

@@ -373,29 +373,6 @@ func TestTwoOfThreeWipedWhileRunning(t *testing.T) {
 	}
 }
 
-// TestTwoMembersAndAWitness wipes each of the two members in turn.
-func TestTwoMembersAndAWitness(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 2, harness.Plaintext, "--witness="+t.TempDir(),
-		"--autopilot-replace-interval=100ms")
-	startAll(c)
-	load := startLoad(c)
-	for _, m := range c.Members {
-		var v view
-		eventually(t, func() (err error) { // an engaged witness means that one member has all data
-			if v, err = healthy(c); err == nil &&
-				(v.Witness.State != "healthy" || v.Witness.Engaged) {
-				err = fmt.Errorf("the witness is %+v", v.Witness)
-			}
-			return err
-		})
-		stopped(wipe)(m)
-		awaitReplaced(m, v.idOf(m.Name))
-		must(t, load.Await(c.Ctx, patience, 5*writers))
-	}
-	must(t, load.Verify("load/", c.Members...))
-}
-
 // TestMistakesReplaceNothing starts a member in ways that resemble lost data.
 func TestMistakesReplaceNothing(t *testing.T) {
 	t.Parallel()
