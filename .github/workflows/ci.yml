@@ -21,7 +21,7 @@ jobs:
           go-version: 1.26.x # go.mod would select the first, unpatched release
           check-latest: true
           cache-dependency-path: "**/go.sum"
-      - uses: actions/setup-node@v6
+      - uses: actions/setup-node@v7
         with:
           node-version: 22
       - name: Allow the user namespaces in which tests isolate their networks

@@ -71,6 +71,7 @@ func rehearse(root string, tests []string) error {
 	}
 	r.env = []string{
 		"CI=true", "REHEARSAL=true", "GITHUB_REF_NAME=" + string(tag), "GITHUB_RUN_NUMBER=1",
+		"GOTOOLCHAIN=local", // as actions/setup-go sets it
 		// These keep the steps away from this machine's configuration and container engine.
 		"GIT_CONFIG_SYSTEM=" + dir + "/gitconfig", "DOCKER_HOST=unix://" + dir + "/none",
 		"DOCKER_CONFIG=", "XDG_CONFIG_HOME=", "XDG_CACHE_HOME=", "XDG_RUNTIME_DIR=",

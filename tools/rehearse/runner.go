@@ -21,7 +21,8 @@ const (
 	// onlyOnGitHub is the condition of a step that changes the machine or creates the release.
 	onlyOnGitHub = "env.REHEARSAL == ''"
 	// checkout keeps the build caches in the home directory, but not the login of an earlier job.
-	checkout = `rm -rf home/work home/.docker; git clone --quiet --no-hardlinks origin home/work
+	checkout = `rm -rf home/work home/.docker; [ "$DEPTH" = 0 ] || depth=--depth=${DEPTH:-1}
+git clone --quiet --no-local $depth origin home/work
 chown -R 1001:1001 home; chmod 750 home; chmod 755 .`
 )
 
@@ -97,7 +98,7 @@ func (r *runner) runStep(s step) error {
 	case s.If != "":
 		return fmt.Errorf("unsupported condition %q", s.If)
 	case action == "actions/checkout":
-		return shell(r.dir, checkout).Run()
+		return shell(r.dir, checkout, "DEPTH="+s.With["fetch-depth"]).Run()
 	case action == "actions/setup-go":
 		return r.requireVersion("go env GOVERSION",
 			"go"+strings.TrimSuffix(s.With["go-version"], "x"))

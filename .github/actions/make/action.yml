@@ -15,7 +15,7 @@ runs:
         go-version: 1.26.x # go.mod would select the first, unpatched release
         check-latest: true
         cache: false # root has its own cache directories
-    - uses: actions/setup-node@v6
+    - uses: actions/setup-node@v7
       with:
         node-version: 22
     - name: Allow user namespaces
