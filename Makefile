@@ -91,12 +91,12 @@ docs-site: ## build the manual with search in dist/site; needs tools/site/requir
 manifest: ## regenerate deploy/kubernetes/kvorum.yaml from the Helm chart
 	cd kubernetes/chart && $(GO) test -count=1 -run TestManifest . -args -write
 
+packages: RELEASE_TEST = CGO_ENABLED=0 $(GO) test -tags "$(TAGS)" -trimpath -vet=off -count=1 ./cmd/kvorum
 packages: build-all ## build .deb, .rpm and archives into dist/packages/
 	rm -rf dist/man dist/completions dist/packages
-	$(GO) test ./cmd/kvorum -run TestWriteManual -count=1 -args -write-manual=$(CURDIR)/dist
+	$(RELEASE_TEST) -run TestWriteManual -args -write-manual=$(CURDIR)/dist
 	cd tools && $(GO) run ./packages
-	$(GO) test ./cmd/kvorum -run TestDebianPackage -count=1 -args \
-	  -debian-package=$$(echo $(CURDIR)/dist/packages/*_$$($(GO) env GOARCH).deb)
+	$(RELEASE_TEST) -run TestDebianPackage -args -debian-package=$$(echo $(CURDIR)/dist/packages/*_$$($(GO) env GOARCH).deb)
 
 images: ## build OCI image archives for the Linux PLATFORMS into dist/images/
 	$(MAKE) build-all PLATFORMS="$(IMAGE_PLATFORMS)"
@@ -273,7 +273,7 @@ test-deploy-systemd: packages ## install the package, or upgrade OLD_DEB, under 
 	interop/deployments/run.sh init dist
 
 test-deploy-compose: images-all ## run the compose files under Docker in a QEMU guest; needs root
-	CGO_ENABLED=0 $(GO) build -o dist/examples/ ./examples/colour ./examples/raftdemo/kvstore ./examples/raftdemo/client
+	CGO_ENABLED=0 $(GO) build -tags "$(TAGS)" -trimpath -o dist/examples/ ./examples/colour ./examples/raftdemo/kvstore ./examples/raftdemo/client
 	interop/deployments/run.sh compose dist
 
 test-deploy-kubeadm: images bin/helm ## run kubeadm, a kubelet and the chart in that guest, from KUBEADM=DIR
