@@ -274,7 +274,7 @@ func TestBitnamiVariables(t *testing.T) {
 
 	// A password also closes an existing store, with a configuration file and with another command.
 	must(t, os.WriteFile(m.path(conf+"/etcd.yaml"), []byte("{data-dir: "+s.dataDir+
-		", listen-metrics-urls: 'http://127.0.0.1:2381'}"), 0o644))
+		", bcrypt-cost: 4, listen-metrics-urls: 'http://127.0.0.1:2381'}"), 0o644))
 	password := "ETCD_ROOT_PASSWORD=" + bitnamiPassword
 	if out, _ := m.tryRun(with(open + "ETCD_CLIENT_CERT_AUTH=true")); !strings.Contains(out,
 		"set client-cert-auth in that file") {
