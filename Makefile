@@ -261,7 +261,7 @@ test-upgrade-host: ## run the released programs on their releases, and upgrade h
 test-installers: ## replay installers on the images; KUBEADM=DIR also runs DIR/kubeadm
 	cd interop && $(GO) test -count=1 -v ./installers -args -kubeadm=$(abspath $(KUBEADM))
 
-test-deploy: test-deploy-shell test-deploy-systemd test-deploy-compose $(if $(KUBEADM),test-deploy-kubeadm) ## run the next three, and with KUBEADM=DIR the fourth
+test-deploy: test-deploy-systemd test-deploy-shell test-deploy-compose $(if $(KUBEADM),test-deploy-kubeadm) ## run the next three, and with KUBEADM=DIR the fourth
 
 test-deploy-%: PLATFORMS = linux/amd64
 
