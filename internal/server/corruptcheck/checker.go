@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -290,7 +291,11 @@ func (a Checker) hashes(
 // whole cluster if there is no majority.
 func (a Checker) raiseAlarms(ctx context.Context, found states, place string, at uint64) {
 	outliers, unclear := found.outliers(len(a.Members()))
-	if unclear {
+	if unclear { // an outage must not extend the alarm of a known outlier to the others
+		maps.DeleteFunc(found, func(id group.MemberID, _ uint64) bool { return a.IsCorrupt(id) })
+		if _, unclear = found.outliers(len(a.Members())); !unclear {
+			return
+		}
 		outliers = []group.MemberID{0}
 	}
 	for _, id := range outliers {

@@ -96,6 +96,38 @@ func TestR30StatesAreComparedAtTheSameEntry(t *testing.T) {
 	}
 }
 
+// alarmed is a cluster of three that records its alarms.
+type alarmed struct {
+	Cluster
+	alarms []group.MemberID
+}
+
+func (*alarmed) Members() []store.Member            { return make([]store.Member, 3) }
+func (a *alarmed) IsCorrupt(id group.MemberID) bool { return slices.Contains(a.alarms, id) }
+
+func (a *alarmed) RaiseCorrupt(_ context.Context, id group.MemberID) error {
+	a.alarms = append(a.alarms, id)
+	return nil
+}
+
+func TestOutageDoesNotExtendAnAlarm(t *testing.T) {
+	cluster := new(alarmed)
+	checker := Checker{Cluster: cluster, Logger: slog.New(slog.DiscardHandler)}
+	for _, step := range []struct {
+		found states
+		want  []group.MemberID
+	}{
+		{states{1: 7, 2: 7, 3: 8}, []group.MemberID{3}},
+		{states{2: 7, 3: 8}, []group.MemberID{3}},
+		{states{1: 9, 2: 7, 3: 8}, []group.MemberID{3, 0}},
+	} {
+		checker.raiseAlarms(t.Context(), step.found, "revision", 1)
+		if !slices.Equal(cluster.alarms, step.want) {
+			t.Fatalf("got alarms for %v, expected %v", cluster.alarms, step.want)
+		}
+	}
+}
+
 // isolated is a member whose peers are unreachable.
 type isolated struct {
 	Cluster
