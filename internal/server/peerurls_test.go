@@ -6,13 +6,17 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/corruptcheck"
 )
 
 // waitFor polls until a condition holds.
@@ -91,6 +95,27 @@ func TestMemberMoves(t *testing.T) {
 		id, err := moved.dir.Read()
 		return err == nil && id.PeerURLs == moved.cfg.InitialCluster["other"][0]
 	})
+}
+
+// TestRunningMemberKeepsItsPeerURL sends the request of a copy that started during an outage.
+func TestRunningMemberKeepsItsPeerURL(t *testing.T) {
+	l := &live{t: t}
+	members := l.three(func() vfs.FS { return vfs.NewMem() })
+	a, b := members[0], members[1]
+	waitFor(t, "the members are connected", func() bool {
+		return a.Witness.Ping(t.Context(), b.Local.ID()) == nil &&
+			b.Witness.Ping(t.Context(), a.Local.ID()) == nil
+	})
+	conn, err := a.Local.Conn(b.Local.ID())
+	if err != nil {
+		t.Fatal(err)
+	}
+	req := &pb.MemberUpdateRequest{ID: uint64(a.Local.ID()),
+		PeerURLs: []string{"http://127.0.0.1:1"}}
+	err = conn.Invoke(t.Context(), "/"+corruptcheck.Service+"/Moved", req, new(emptypb.Empty))
+	if err == nil || !strings.Contains(err.Error(), "responds at its recorded") {
+		t.Errorf("got %v, expected a rejection", err)
+	}
 }
 
 // TestListenURLsAreNotAnnounced checks that only explicitly configured peer URLs are announced. A

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
@@ -16,6 +17,9 @@ import (
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica/group"
 )
+
+// formerAddressTimeout limits the check that a member has left its recorded peer URLs.
+const formerAddressTimeout = 2 * time.Second
 
 // AnnouncePeerURLs announces this member's new peer URLs to the cluster, retrying until it
 // succeeds. It returns false if ctx is done first.
@@ -75,6 +79,17 @@ func (s *Service) peerMoved(
 	if from := md.Get("kvorum-from"); len(from) != 1 || from[0] != group.MemberID(req.ID).String() {
 		return nil, status.Error(codes.PermissionDenied,
 			"a member can only announce its own peer URLs")
+	}
+	// The sender may be a copy whose original has started since, or will before the election.
+	if err := s.Local.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	ping, cancel := context.WithTimeout(ctx, formerAddressTimeout)
+	defer cancel()
+	if s.Witness.Ping(ping, group.MemberID(req.ID)) == nil {
+		return nil, status.Error(codes.AlreadyExists,
+			"the member responds at its recorded peer URLs: if this process runs on a copy of "+
+				"its data directory, stop it")
 	}
 	_, err := s.Manager.UpdatePeerURLs(ctx, group.MemberID(req.ID), req.PeerURLs)
 	return &emptypb.Empty{}, err
