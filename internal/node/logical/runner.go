@@ -47,8 +47,10 @@ type runner struct {
 	final    atomic.Pointer[archiveProgress]
 	scrubber scrubber
 
+	portMu sync.Mutex
+	port   io.Closer
+
 	// The other fields belong to run.
-	port io.Closer
 	// failure is how the member's last run ended, if opening it again would not help by itself.
 	failure  startup.Failure
 	failedAt time.Time
@@ -92,7 +94,7 @@ type instance struct {
 
 func (r *runner) run() {
 	defer close(r.done)
-	defer r.closePort()
+	defer r.releasePort()
 	defer r.stop()
 	defer r.scrubber.stop()
 	idle := ticker.New(idleInterval)
@@ -100,15 +102,14 @@ func (r *runner) run() {
 	backoff := retry.Backoff{Min: busyInterval, Max: idleInterval}
 	for r.ctx.Err() == nil {
 		s := r.entry.Load()
-		if !s.ownsPort() {
-			r.closePort()
-		}
+		r.releasePort()
 		before := r.current.Load()
 		busy, err := r.reconcile(s)
 		if in := r.current.Load(); in != nil && in != before { // it has yet to admit clients
 			busy, err = r.reconcile(s)
 		}
-		if failed := r.openPort(s.Entry); failed != nil {
+		listens, failed := r.openPort(s.Entry)
+		if failed != nil {
 			err = errors.Join(err, failed)
 		}
 		r.record(s, err)
@@ -116,10 +117,10 @@ func (r *runner) run() {
 			return
 		}
 		var again <-chan time.Time
-		var stopped, failed <-chan struct{}
+		var stopped, stalled <-chan struct{}
 		if in := r.current.Load(); in != nil {
-			again, stopped, failed = idle.C, in.node.Done(), in.stalled.Done()
-		} else if s.live() && r.port == nil || s.isKept() && s.isHeldBy(r.name) {
+			again, stopped, stalled = idle.C, in.node.Done(), in.stalled.Done()
+		} else if s.live() && !listens || s.isKept() && s.isHeldBy(r.name) {
 			again = idle.C
 		}
 		switch {
@@ -138,7 +139,7 @@ func (r *runner) run() {
 		case <-r.wake:
 		case <-again:
 		case <-stopped:
-		case <-failed:
+		case <-stalled:
 		case <-r.ctx.Done():
 		}
 	}
@@ -162,18 +163,23 @@ type waiting struct{ error }
 
 // openPort opens the cluster's client port. Of several machines with one address, as under "kvorum
 // up", the first has it and forwards.
-func (r *runner) openPort(e *Entry) (err error) {
-	if r.port == nil && e.ownsPort() {
+func (r *runner) openPort(e *Entry) (listens bool, err error) {
+	r.portMu.Lock()
+	defer r.portMu.Unlock()
+	if r.port == nil && e.ownsPort() && r.entry.Load().ownsPort() {
 		r.port, err = r.cfg.Listen(e.Port, r.divert)
 	}
 	if err != nil && r.sharesAddress(e.Port) {
-		return nil
+		err = nil
 	}
-	return err
+	return r.port != nil, err
 }
 
-func (r *runner) closePort() {
-	if r.port != nil {
+// releasePort closes the port if the cluster has given it up, or if the machine stops.
+func (r *runner) releasePort() {
+	r.portMu.Lock()
+	defer r.portMu.Unlock()
+	if r.port != nil && (!r.entry.Load().ownsPort() || r.ctx.Err() != nil) {
 		_ = r.port.Close()
 		r.port = nil
 	}

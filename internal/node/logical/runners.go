@@ -22,6 +22,9 @@ func (set *runnerSet) notify(s stored) {
 	defer set.mu.Unlock()
 	if r := set.runner(s.ID); r != nil {
 		r.entry.Store(&s)
+		if !s.ownsPort() { // another cluster may need it before the current step has ended
+			set.tasks.spawn(r.releasePort)
+		}
 		chans.Signal(r.wake)
 		chans.Signal(r.changed)
 		return
