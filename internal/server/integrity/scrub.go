@@ -17,9 +17,9 @@ const (
 	// firstScrubDelay leaves the disk to a member that is starting.
 	firstScrubDelay = 5 * time.Second
 	scrubInterval   = 24 * time.Hour
-	// recheckInterval follows a scrub that has failed. Corruption disappears with its file, for
-	// example when the Raft log is truncated. A large database waits longer.
-	recheckInterval = time.Minute
+	// recheckInterval follows a scrub that has failed. Read errors pass, and corruption disappears
+	// with its file, for example when the Raft log is truncated. A large database waits longer.
+	recheckInterval = 10 * time.Second
 
 	// All scrubs of a process together read at most scrubBytesPerSecond, and work for at most
 	// 1/scrubShare of the time. The second limit slows them down if the disk or the CPU is busy.

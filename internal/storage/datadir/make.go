@@ -99,8 +99,10 @@ func Make(fs vfs.FS, path string, fill func(*Dir) error) error {
 	if err != nil {
 		return err
 	}
-	// Only a member that has started has a disk ID.
-	if id, err := d.Read(); id.Disk != "" || err != nil && !errors.Is(err, os.ErrNotExist) {
+	if id, err := d.Read(); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return errors.Join(fmt.Errorf("failed to read the temporary directory %s: %w: retry, or "+
+			"move it away", temp, err), d.Close())
+	} else if id.Disk != "" { // only a member that has started has one
 		return errors.Join(fmt.Errorf("temporary directory %s: %w and contains a member's "+
 			"data: move it away, or use another --data-dir", temp, ErrExists), d.Close())
 	}
