@@ -333,7 +333,9 @@ func machineImages(d *drill) {
 		d.boot(m)
 		retry.For(d.Ctx, bootInterval)
 	}
-	d.awaitWritable()
+	if d.awaitWritable(); d.voters == 2 {
+		d.awaitCommand(d.at(d.root, "witness", "replace", d.path("witness"))...)
+	}
 	if d.has(archive) {
 		d.acceptArchiveAhead()
 	}

@@ -145,6 +145,13 @@ func (d *drill) persist(args ...string) (string, error) {
 	if err != nil && d.disturbedSince(began) {
 		defer d.holdFaults()()
 		d.applyRemedies()
+		for _, arg := range args { // a restore has left out a tenant, and has printed this remedy
+			dir, found := strings.CutPrefix(arg, "--data-dir=")
+			if found && args[0] != "recover" && strings.Contains(out.Stderr,
+				"set-aside DIR --all") {
+				d.run("set-aside", dir, "--all")
+			}
+		}
 		if out, err = d.execute(args...); doneBefore.MatchString(out.Stderr) {
 			err = nil
 		}

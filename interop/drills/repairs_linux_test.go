@@ -85,9 +85,11 @@ func crashLoop(d *drill) {
 	intact := tenantMembers(m)
 	d.stopForMaintenance(m)
 	d.corrupt(filepath.Join(m.Dir, "log", "[0-9]*"))
+	release := d.holdFaults() // another cause of the exit would hide this one
 	if d.boot(m); m.AwaitExit() == 0 || !strings.Contains(m.LastLine(), "corrupt") {
 		d.T.Fatalf("%s has exited with: %s", m.Name, m.LastLine())
 	}
+	release()
 	d.setAside([]*harness.Member{m})
 	d.boot(m)
 	m.AwaitLog("Moved the data")

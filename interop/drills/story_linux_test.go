@@ -27,6 +27,7 @@ func TestSimulatedDrills(t *testing.T) {
 			"1+0 autopilot archive: replace-leader, add-remove-machine",
 			"3+0: return-to-new-leader",
 			"2+0 autopilot logical pods: no-space 1 at 1 +259ms for 7.72s, undelete-tenant",
+			"2+0 autopilot: new-disks",
 		},
 		Generate: generateStory, Run: runStory,
 		Accepts: func(story string) bool { return strings.Contains(story, "+") },

@@ -86,8 +86,9 @@ func (s *site) read(ctx context.Context, m int, last WriteID, timeout time.Durat
 	}
 	r.Machine, r.Serves = m, r.err == nil
 	for w := WriteID(1); w <= last; w++ {
+		key := "w/" + token(w)
 		for _, kv := range keys.KVs {
-			if string(kv.Key) == "w/"+token(w) {
+			if string(kv.Key) == key {
 				r.Writes = append(r.Writes, w)
 			}
 		}
