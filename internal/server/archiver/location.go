@@ -51,6 +51,8 @@ type location struct {
 	Accepted []time.Time `json:"accepted,omitempty"`
 	// Joined is disks.joined.
 	Joined string `json:"joined,omitempty"`
+
+	unsaved bool // the last write of the file has failed
 }
 
 // readLocation returns the zero value if the file is missing, unusable or another member's.
@@ -115,7 +117,7 @@ func (a *Archiver) runLocationChecks(ctx context.Context, seen location) {
 	if joined := a.disks.awaitJoined(ctx); joined != "" {
 		a.disks.setJoined(joined)
 		seen.Joined = joined
-		a.saveLocation(seen)
+		seen.unsaved = !a.saveLocation(seen)
 	}
 	at, emptyChecks := a.cfg.Archive.Store.String(), 0
 	for ctx.Err() == nil {
@@ -152,8 +154,8 @@ func (a *Archiver) remember(ctx context.Context, seen location, found archive.Or
 	if seen.isNewlyAccepted(found) {
 		now.Accepted = append(now.Accepted, found.Accepted)
 	}
-	if !reflect.DeepEqual(now, seen) {
-		a.saveLocation(now)
+	if now.unsaved || !reflect.DeepEqual(now, seen) {
+		now.unsaved = !a.saveLocation(now)
 	}
 	return now
 }
@@ -184,14 +186,15 @@ func (a *Archiver) loadLocation() location {
 }
 
 // saveLocation writes locationFile.
-func (a *Archiver) saveLocation(l location) {
+func (a *Archiver) saveLocation(l location) (saved bool) {
 	l.Disk = a.cfg.Disk
 	data, _ := json.Marshal(l) // strings and times
 	fs := a.cfg.Scratch.FS
 	err := durable.Replace(fs, fs.PathJoin(a.cfg.Home, locationFile), bytes.NewReader(data))
 	if err != nil {
-		a.log.Warn("failed to record the archive in the data directory", "error", err)
+		a.log.Warn("failed to record the archive in the data directory; retrying", "error", err)
 	}
+	return err == nil
 }
 
 // awaitNextCheck returns early if this member starts an archive that was empty.

@@ -1,10 +1,14 @@
 package archiver
 
 import (
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -30,5 +34,21 @@ func TestLocationProblems(t *testing.T) {
 		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+func TestFailedWriteOfTheLocationIsRetried(t *testing.T) {
+	dir, err := archive.OpenDirectory(t.TempDir(), true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	fs, found := vfs.NewMem(), archive.Origin{Began: time.Unix(1000, 0)}
+	a := &Archiver{cfg: Config{Home: "/missing", Scratch: store.Options{FS: fs}}}
+	a.cfg.Archive.Store, a.log = dir, slog.New(slog.DiscardHandler)
+	seen := a.remember(t.Context(), location{}, found)
+	a.cfg.Home = "/"
+	a.remember(t.Context(), seen, found)
+	if saved := readAnyLocation(fs, "/"); !saved.Began.Equal(found.Began) {
+		t.Errorf("the file has %+v", saved)
 	}
 }
