@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"log/slog"
 	"net"
 	"net/http"
@@ -203,4 +204,11 @@ func WasRemoved(fs vfs.FS, dir string) bool { return datadir.Removed(fs, dir) }
 // comes from that data and Entry is ignored.
 func Started(fs vfs.FS, dir string) bool {
 	return datadir.Started(fs, dir) || etcdmigrate.HasEtcdData(fs, dir)
+}
+
+// MayBeEmpty is the opposite of Started, except that both hold during a read error. The member may
+// then need its Entry, without which it would bootstrap a cluster of its own.
+func MayBeEmpty(fs vfs.FS, dir string) bool {
+	id, err := datadir.ReadIdentity(fs, dir)
+	return !id.Complete && !errors.Is(err, datadir.ErrDamaged) && !etcdmigrate.HasEtcdData(fs, dir)
 }

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/cluster/statefulset"
@@ -22,7 +24,8 @@ func (s *builder) addEntry() error {
 	f := s.flags
 	s.Entry.Snapshot = f.Text("initial-snapshot")
 	// With --auto-join, a member that has data may find that it was removed.
-	if s.Entry.AutoJoin = f.Bool("auto-join"); s.started && !s.Entry.AutoJoin {
+	s.Entry.AutoJoin = f.Bool("auto-join")
+	if s.started && !s.Entry.AutoJoin && !node.MayBeEmpty(vfs.Default, s.Server.DataDir) {
 		return nil
 	}
 	var given []string

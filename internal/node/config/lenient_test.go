@@ -83,6 +83,17 @@ func TestBootstrapSettingsOnlyMatterWithoutData(t *testing.T) {
 	}
 }
 
+func TestJoinOutlastsAReadError(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.Mkdir(filepath.Join(dir, "IDENTITY"), 0o700); err != nil { // reading it fails
+		t.Fatal(err)
+	}
+	cfg, _, err := load(t, "--join=http://h:2 --data-dir="+dir, "")
+	if err != nil || len(cfg.Entry.Join.At) != 1 {
+		t.Errorf("--join is ignored (error %v)", err)
+	}
+}
+
 // TestJoinCanBeAppended checks that --join works with any other bootstrap flags, because error
 // messages recommend adding it.
 func TestJoinCanBeAppended(t *testing.T) {
