@@ -30,7 +30,7 @@ func maintenance(d *drill) {
 	}
 	for _, s := range d.tenants() {
 		d.admin("cluster", "update", s.name, "--quota=1GiB")
-		d.admin("cluster", "status", s.name)
+		d.awaitCommand(d.at(d.root, "cluster", "status", s.name)...) // a restore test may have failed
 		d.admin("cluster", "update", s.name, "--quota="+d.tenantQuota)
 	}
 	d.admin("status", "--bundle="+d.path("bundle.json"))
