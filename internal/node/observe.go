@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"time"
 
@@ -63,11 +64,21 @@ func (s *starter) observeDisk(last startup.Failure) {
 // it, server.Open reports.
 func (s *starter) prepareDisk(disk startup.Disk, repairs bool) (startup.Disk, error) {
 	c := &s.Server
-	switch err := server.PrepareDataDir(*c); {
-	case err != nil:
+	if err := server.PrepareDataDir(*c); err != nil {
 		return disk, err
+	}
+	id, readErr := datadir.ReadIdentity(c.FS, c.DataDir)
+	started := id.Complete || readErr != nil && !errors.Is(readErr, datadir.ErrForeign)
+	switch {
+	case errors.As(readErr, new(*os.PathError)):
+		// The member must not resume: if the error passed, server.Open could bootstrap a cluster.
+		dir, err := datadir.Open(c.FS, c.DataDir) // its errors have remedies
+		if err != nil {
+			return disk, err
+		}
+		return disk, errors.Join(readErr, dir.Close())
 	case disk.State == startup.Removed && s.rejoins() && !c.ForceNewCluster:
-	case c.ForceNewCluster || Started(c.FS, c.DataDir):
+	case c.ForceNewCluster, started, etcdmigrate.HasEtcdData(c.FS, c.DataDir):
 		disk.State, disk.Reason, disk.Err = startup.Usable, "", nil
 		return disk, nil
 	case !repairs:
