@@ -83,7 +83,9 @@ func generateStory(seed uint64) string {
 				duration: between(rng, 200*time.Millisecond, 30*time.Second),
 			}.String())
 		}
-		steps, left = append(steps, p.name), left-1
+		if steps, left = append(steps, p.name), left-1; p.name == "enable-archive" {
+			i.features |= archive
+		}
 	}
 	return head + ": " + strings.Join(steps, ", ")
 }
