@@ -27,7 +27,7 @@ const (
 	// pruning keeps running.
 	prunePauseHalfLife = time.Minute
 	// pruneCheckInterval is the interval at which AwaitPruning checks for completion.
-	pruneCheckInterval = 5 * time.Millisecond
+	pruneCheckInterval = time.Millisecond
 	// reclaimDelay is how long after pruning the store checks that the disk space has been freed.
 	// Writes normally cause the flushes and merges that free it, but a quiet member has none.
 	reclaimDelay = 10 * time.Second
@@ -53,6 +53,7 @@ type pruner struct {
 	db         *database
 	summarizer *summarizer
 	due        chan struct{} // wakes run
+	awaited    chan struct{} // ends a pause of run
 	// waiters counts the calls of AwaitPruning.
 	waiters atomic.Int32
 	// reclaimAbandoned is set until the pruning goroutine takes over from a canceled Reclaim.
@@ -133,6 +134,7 @@ func (p *pruner) run(reported int64) {
 			}
 			select {
 			case <-time.After(pause):
+			case <-p.awaited:
 			case <-p.db.stop:
 				return
 			}
@@ -170,6 +172,7 @@ func (p *pruner) Pruning() bool {
 func (p *pruner) AwaitPruning(ctx context.Context) error {
 	p.waiters.Add(1)
 	defer p.waiters.Add(-1)
+	chans.Signal(p.awaited)
 	check := time.NewTicker(pruneCheckInterval)
 	defer check.Stop()
 	for p.Pruning() {

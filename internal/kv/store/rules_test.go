@@ -508,6 +508,30 @@ func TestPruningPausesBetweenSteps(t *testing.T) {
 	})
 }
 
+func TestAWaiterEndsThePauseOfPruning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		opts := testOptions(vfs.NewMem())
+		opts.Deterministic = false
+		s := mustCreate(t, opts)
+		defer mustClose(t, s)
+		for range 3 * pruneStepSize {
+			mustApply(t, s, put("key", "v"))
+		}
+		mustApply(t, s, compact(s.Revision()))
+		if synctest.Wait(); !s.Pruning() {
+			t.Fatal("pruning has not paused")
+		}
+		done := make(chan error)
+		go func() { done <- s.AwaitPruning(t.Context()) }()
+		if synctest.Wait(); s.Pruning() {
+			t.Error("pruning pauses although a caller waits")
+		}
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // TestPrunePausesShrink checks that the pauses get shorter as pruning continues, down to the
 // minimum, so that compacted revisions cannot pile up.
 func TestPrunePausesShrink(t *testing.T) {

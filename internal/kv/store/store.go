@@ -180,7 +180,7 @@ func newStore(opts Options) *Store {
 	s.caches = caches{db: db}
 	s.stager = stager{db: db}
 	s.summarizer = summarizer{db: db, due: signal()}
-	s.pruner = pruner{db: db, summarizer: &s.summarizer, due: signal()}
+	s.pruner = pruner{db: db, summarizer: &s.summarizer, due: signal(), awaited: signal()}
 	s.upkeep = upkeep{db: db, metadataChanged: signal(), written: signal()}
 	s.scrubber = scrubber{db: db, upkeep: &s.upkeep}
 	return s
