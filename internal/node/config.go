@@ -108,6 +108,8 @@ type GRPC struct {
 	// PingMin is the minimum interval between pings from a client. PingIdle and PingTimeout
 	// configure the keep-alive pings that detect dead clients; a negative PingIdle disables them.
 	PingMin, PingIdle, PingTimeout time.Duration
+	// StrictHealth answers the health checks of etcd's clients as etcd does.
+	StrictHealth bool
 }
 
 // HTTP configures the HTTP endpoints on the client URLs.

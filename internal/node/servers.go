@@ -181,7 +181,7 @@ func (d *servers) newGRPCServer(
 		Stats: traced, Log: etcd.NewRequestLog(d.log, cfg.Server.Tuning.WarnRequest,
 			d.diagnostics),
 		Observer: d.metrics, Count: d.metrics.Count, Credentials: portmux.Credentials(),
-		Logger:    d.log,
+		Logger: d.log, StrictHealth: cfg.GRPC.StrictHealth,
 		Admission: member.Admission, Joined: d.guards.join.Joined, Outage: member.Integrity.Outage,
 	})
 }

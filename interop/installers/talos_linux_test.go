@@ -2,7 +2,10 @@ package installers
 
 import (
 	"context"
+	"fmt"
 	"testing"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
 const (
@@ -37,6 +40,9 @@ func (in talos) startService(m *machine, image string, bootstrap bool) {
 		"--feature-gates=InitialCorruptCheck=true", "--feature-gates=CompactHashCheck=true",
 		"--watch-progress-notify-interval=5s",
 	}, tlsFlags(talosPKI)...)
+	if image == kvorumImage {
+		command = append(command, "--strict-health=true")
+	}
 	joining := m.isEmpty() && !bootstrap
 	if joining {
 		command = append(command, "--initial-cluster-state=existing",
@@ -50,6 +56,15 @@ func (in talos) startService(m *machine, image string, bootstrap bool) {
 		probes: []string{"https://127.0.0.1:2383/metrics"}, // for Prometheus; Talos uses a read
 	})
 	if joining {
+		// Talos takes a member that serves this read for a voter.
+		m.call("probing the learner", func(ctx context.Context, c *client) error {
+			_, err := c.Get(ctx, "health")
+			if rpctypes.ErrorDesc(err) != rpctypes.ErrorDesc(
+				rpctypes.ErrGRPCNotSupportedForLearner) {
+				return fmt.Errorf("got %v, want a rejection", err)
+			}
+			return nil
+		})
 		in.promote(m)
 	}
 	m.awaitReady()

@@ -65,6 +65,9 @@ func (o Options) begin(
 			!utf8.ValidString(v[0]) {
 			return nil
 		}
+		if o.StrictHealth && method == pb.KV_Range_FullMethodName && m.Local.IsLearner() {
+			return nil
+		}
 		req := empty()
 		begun := m.Requests.Begin(callerWith(ctx, header), req, message)
 		if begun == nil {

@@ -45,6 +45,7 @@ func MemberOf(s *server.Server) *Member {
 type Local interface {
 	MemberTable() store.MemberTable
 	HasLeader() bool
+	IsLearner() bool
 	AwaitLeaderless(context.Context) error
 	Header(revision int64) *pb.ResponseHeader
 }

@@ -36,6 +36,8 @@ type fakeMember struct {
 	fakeLeases
 	err      error
 	noLeader bool
+	learner  bool
+	errors   []string // of Status
 	called   []string
 	// leaderless is closed to simulate a prolonged loss of the leader.
 	leaderless chan struct{}
@@ -111,7 +113,9 @@ func (m *fakeMember) MemberList(
 }
 
 func (m *fakeMember) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
-	return &pb.StatusResponse{Header: m.header("Status", revStatus)}, m.err
+	return &pb.StatusResponse{
+		Header: m.header("Status", revStatus), Errors: slices.Clone(m.errors),
+	}, m.err
 }
 
 func (m *fakeMember) Snapshot(_ context.Context, send func(*pb.SnapshotResponse) error) error {
@@ -156,6 +160,7 @@ func (m *fakeMember) Downgrade(
 }
 
 func (m *fakeMember) HasLeader() bool { return !m.noLeader }
+func (m *fakeMember) IsLearner() bool { return m.learner }
 
 const testMaxRequestBytes = 64 << 10
 
@@ -181,7 +186,14 @@ func (noopObserver) CallEnded(string, time.Time, error) {}
 // open serves m in memory and returns a connection to it.
 func open(t *testing.T, m *Member) (*grpc.ClientConn, *grpcserver.Server, *Services) {
 	t.Helper()
-	o := Options{MaxRequestBytes: testMaxRequestBytes}
+	return openWith(t, m, Options{}, grpc.EmptyDialOption{})
+}
+
+func openWith(
+	t *testing.T, m *Member, o Options, dial grpc.DialOption,
+) (*grpc.ClientConn, *grpcserver.Server, *Services) {
+	t.Helper()
+	o.MaxRequestBytes = testMaxRequestBytes
 	if inline {
 		o.Observer = noopObserver{}
 	}
@@ -196,7 +208,7 @@ func open(t *testing.T, m *Member) (*grpc.ClientConn, *grpcserver.Server, *Servi
 			t.Error(err)
 		}
 	})
-	conn, err := grpc.NewClient("passthrough:memory",
+	conn, err := grpc.NewClient("passthrough:memory", dial,
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			return l.DialContext(ctx)

@@ -39,6 +39,8 @@ type Options struct {
 	Joined <-chan struct{}
 	// Outage redirects clients again later. See grpcserver.Gate.
 	Outage func() <-chan struct{}
+	// StrictHealth answers the health checks of etcd's clients as etcd does.
+	StrictHealth bool
 	// Unary and Stream are the interceptors, outermost first.
 	Unary  []grpc.UnaryServerInterceptor
 	Stream []grpc.StreamServerInterceptor
@@ -71,6 +73,9 @@ func (o Options) withDefaults(m *Member) Options {
 	if o.Log != nil {
 		o.Log.users = m.Auth
 		o.Unary = append(o.Unary, o.Log.unary)
+	}
+	if o.StrictHealth {
+		o.Unary = append(o.Unary, o.strictHealth(m))
 	}
 	o.Unary = append(o.Unary,
 		func(

@@ -364,9 +364,10 @@ func (s *builder) addServers() {
 		}
 	}
 	s.GRPC = node.GRPC{
-		MaxStreams:  uint32(cmp.Or(min(f.Int("max-concurrent-streams"), maxStreams), maxStreams)),
-		PingIdle:    f.Duration("grpc-keepalive-interval"),
-		PingTimeout: f.Duration("grpc-keepalive-timeout"),
+		MaxStreams:   uint32(cmp.Or(min(f.Int("max-concurrent-streams"), maxStreams), maxStreams)),
+		PingIdle:     f.Duration("grpc-keepalive-interval"),
+		PingTimeout:  f.Duration("grpc-keepalive-timeout"),
+		StrictHealth: f.Bool("strict-health"),
 	}
 	if pause := f.Duration("grpc-keepalive-min-time"); pause > 0 {
 		s.GRPC.PingMin = pause

@@ -655,6 +655,10 @@ var table = []Flag{
 		Help: "After a watch stream requests progress, briefly notify its watchers that set " +
 			"progress_notify and prev_kv of each new revision; this speeds up Kubernetes' " +
 			"consistent reads"},
+	{Name: "strict-health", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
+		Help: "Answer etcd's gRPC clients as installers expect: a learner rejects linearizable " +
+			"ranges, and Status fails until the member has joined and omits exhausted limits " +
+			"and --force-new-cluster from its errors"},
 	{Name: "kernel-tuning", Kind: Bool, Group: Own, Default: "true", NoEtcdVariable: true,
 		Help: "On Linux, save CPU time with a timer slack of 1 ms"},
 	{Name: "stop-with-stdin", Kind: Bool, Group: Own, Default: "false", Common: true,

@@ -85,6 +85,14 @@ func (m *Member) ObserveText(text string) {
 	}
 }
 
+// LeavesMemberIntact reports whether an error in etcd's status is about a limit or a flag, so that
+// replacing the member would not help.
+func LeavesMemberIntact(statusError string) bool {
+	return slices.Contains(
+		[]Code{MemoryExceeded, LeasesExhausted, StreamsExhausted, ForcedNewCluster},
+		parse(statusError).Code)
+}
+
 func parse(text string) Observation {
 	var id uint64
 	var alarm string
