@@ -407,8 +407,8 @@ faultlab: ## run a seeded fault schedule on Kvorum and etcd; needs root
 
 ##@ Benchmarks (need an idle machine)
 
-bench-production: ## compare with etcd under production conditions; ARGS=--write publishes
-	cd bench && $(GO) run . production $(ARGS)
+bench-production: $(KUBE) ## compare with etcd under production conditions; ARGS=--write publishes
+	cd bench && KUBE_APISERVER_BIN=$(KUBE)/kube-apiserver $(GO) run . production $(ARGS)
 
 bench-kube: $(KUBE) ## compare with etcd through a real API server; ARGS=--write publishes
 	cd bench && KUBE_APISERVER_BIN=$(KUBE)/kube-apiserver $(GO) run . --only apiserver $(ARGS)

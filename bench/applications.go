@@ -20,17 +20,14 @@ const (
 	// otherHost is the first host number that no application has.
 	otherHost = 10
 
-	medianMetric, totalMetric = "median latency", "total time"
-
 	lockMethod                                      = "/v3lockpb.Lock/Lock"
 	lockNameField, lockLeaseField, watchCreateField = 1, 2, 1
 )
 
-// application is a harmless client. run returns the time that metric names.
+// application is a harmless client. run returns its total time or its median latency.
 type application struct {
-	name, metric string
-	run          func(*scenarioRun, *rpc.Conn) time.Duration
-	delay        time.Duration // before it starts
+	name string
+	run  func(*scenarioRun, *rpc.Conn) time.Duration
 }
 
 func numberedKeys(prefix string, count int) keyFunc {
@@ -52,7 +49,7 @@ func smallRequests(prefix string, keys int, writes bool) (name string, next requ
 
 func paced(name string, rate int, duration time.Duration, next requests) application {
 	return application{
-		name: fmt.Sprintf("%d %s/s", rate, name), metric: medianMetric,
+		name: fmt.Sprintf("%d %s/s", rate, name),
 		run: func(r *scenarioRun, c *rpc.Conn) time.Duration {
 			return r.pace(c, rate, duration, next)
 		},
@@ -71,8 +68,8 @@ func lister(rate int, duration time.Duration) application {
 func burst(count int, writes bool) application {
 	name, next := smallRequests("item", count, writes)
 	return application{
-		name: fmt.Sprintf("%d asynchronous %s", count, name), metric: totalMetric,
-		run: func(r *scenarioRun, c *rpc.Conn) time.Duration { return r.sendAll(c, count, next) },
+		name: fmt.Sprintf("%d asynchronous %s", count, name),
+		run:  func(r *scenarioRun, c *rpc.Conn) time.Duration { return r.sendAll(c, count, next) },
 	}
 }
 
@@ -93,7 +90,6 @@ func importer(workers, txns, valueBytes int) application {
 	return application{
 		name: fmt.Sprintf("an import of %.1f MB by %d workers",
 			float64(workers*txns*txnKeys*valueBytes)/1e6, workers),
-		metric: totalMetric,
 		run: func(r *scenarioRun, c *rpc.Conn) time.Duration {
 			return concurrently(workers, func(worker int) {
 				txn := request{method: pb.KV_Txn_FullMethodName}
@@ -111,8 +107,7 @@ func importer(workers, txns, valueBytes int) application {
 // reconnectStorm has agents on a number of hosts that all connect and list at once.
 func reconnectStorm(agents, hosts int) application {
 	return application{
-		name:   fmt.Sprintf("%d agents on %d host(s) connect and list", agents, min(hosts, agents)),
-		metric: totalMetric,
+		name: fmt.Sprintf("%d agents on %d host(s) connect and list", agents, min(hosts, agents)),
 		run: func(r *scenarioRun, _ *rpc.Conn) time.Duration {
 			return concurrently(agents, func(n int) {
 				if c := r.connect(otherHost + n%hosts); c != nil {
@@ -127,7 +122,7 @@ func reconnectStorm(agents, hosts int) application {
 func watchers(count int) application {
 	key := numberedKeys("item", count)
 	return application{
-		name: fmt.Sprintf("%d watch streams", count), metric: totalMetric,
+		name: fmt.Sprintf("%d watch streams", count),
 		run: func(r *scenarioRun, c *rpc.Conn) time.Duration {
 			var open sync.WaitGroup
 			open.Add(count)
@@ -150,7 +145,7 @@ func watchers(count int) application {
 // lockWaiters has clients wait for one lock while another client lists. Each then gets the lock.
 func lockWaiters(count int) application {
 	return application{
-		name: fmt.Sprintf("lists while %d clients wait for a lock", count), metric: medianMetric,
+		name: fmt.Sprintf("lists while %d clients wait for a lock", count),
 		run: func(r *scenarioRun, c *rpc.Conn) (took time.Duration) {
 			holder := (r.number + 1) << 20 // the waiters have the following leases
 			name := fmt.Sprint("lock", r.number)

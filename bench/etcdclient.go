@@ -111,10 +111,16 @@ func withQuota(sub subject, quotaBytes float64) subject {
 func (s *session) compare(
 	ctx context.Context, lines []line, measure func(subject) ([]float64, error),
 ) error {
+	return s.compareRuns(ctx, s.runs, lines, measure)
+}
+
+func (s *session) compareRuns(
+	ctx context.Context, runs int, lines []line, measure func(subject) ([]float64, error),
+) error {
 	for i := range lines {
 		lines[i].Values = map[string][]float64{}
 	}
-	for n := range s.runs {
+	for n := range runs {
 		for i := range s.subjects {
 			sub := s.subjects[(i+n)%len(s.subjects)]
 			var values []float64

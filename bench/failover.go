@@ -16,7 +16,7 @@ import (
 const (
 	// failoverKills is the number of times that each system's leader is killed. The kills are
 	// divided among failoverClusters concurrent clusters, which are idle for most of the time.
-	failoverKills    = 100
+	failoverKills    = 40
 	failoverClusters = 2
 	// probeInterval is the time between the writes that detect the end of a failover. They do not
 	// wait for each other, because etcd never responds to a write that it forwarded to the dead

@@ -74,20 +74,14 @@ const anonMetric = "peak anonymous memory of a member, MiB"
 // measure records the highest peak of any member, from the start of a fresh cluster through the
 // initial writes to the end of the workload.
 func (f footprint) measure(ctx context.Context, s *session) error {
-	l := line{
-		Condition: f.title, Metric: anonMetric, Format: "%.0f", AtMost: f.atMost,
-		Values: map[string][]float64{},
-	}
-	for _, sub := range s.subjects {
+	lines := []line{{Condition: f.title, Metric: anonMetric, Format: "%.0f", AtMost: f.atMost}}
+	return s.compare(ctx, lines, func(sub subject) ([]float64, error) {
 		peaks, err := f.run(ctx, s, sub)
 		if err != nil {
-			return fmt.Errorf("%s: %w", sub.name, err)
+			return nil, err
 		}
-		s.progress.step("%s: %s: peak anonymous memory %.0f, %.0f and %.0f MiB", f.title, sub.name,
-			mib(peaks[0]), mib(peaks[1]), mib(peaks[2]))
-		l.Values[sub.name] = []float64{mib(slices.Max(peaks))}
-	}
-	return s.record(l)
+		return []float64{mib(slices.Max(peaks))}, nil
+	})
 }
 
 func (f footprint) run(ctx context.Context, s *session, sub subject) ([]int64, error) {

@@ -16,7 +16,7 @@ import (
 )
 
 func TestValuesAreDistinctAndCompressible(t *testing.T) {
-	for _, size := range []int{valueSize, 4 << 10, largeValue} {
+	for _, size := range []int{valueSize, 4 << 10, 64 << 10} {
 		v, seen := newValues(1), map[string]bool{}
 		var compressed bytes.Buffer
 		w, _ := flate.NewWriter(&compressed, flate.DefaultCompression)

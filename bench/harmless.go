@@ -60,22 +60,6 @@ func generateMix(seed int) scenario {
 	return s
 }
 
-// fixedScenarios returns large workloads that start next to a steady light client.
-func fixedScenarios() (all []scenario) {
-	for i, a := range []application{
-		lister(20, 2*time.Second), burst(4000, false), importer(100, 4, 1000),
-		reconnectStorm(300, 1), lockWaiters(900),
-	} {
-		a.delay = time.Second
-		s := scenario{name: a.name, apps: []application{a, poller(40, 3*time.Second, true)}}
-		if s.jitter = i == 0; s.jitter {
-			s.name += ", with jitter on the followers"
-		}
-		all = append(all, s)
-	}
-	return all
-}
-
 // comparedRuns holds the results of one scenario, by system.
 type comparedRuns map[string]scenarioResult
 
@@ -165,33 +149,6 @@ func measureMixes(ctx context.Context, s *session) error {
 		row("of those, served by etcd in the same memory", "%.0f", harm, 0.5),
 		row(fmt.Sprintf(cost, len(costs[false]), "light"), "%.2f", geomean(costs[false]), 1.1),
 		row(fmt.Sprintf(cost, len(costs[true]), "heavy"), "%.2f", geomean(costs[true]), 0))
-}
-
-// measureBursts compares the times of fixedScenarios. Any failed request is an error.
-func measureBursts(ctx context.Context, s *session) error {
-	var lines []line
-	for _, sc := range fixedScenarios() {
-		lines = append(lines, line{
-			Condition: sc.name + ", next to a light client", Metric: sc.apps[0].metric + ", ms",
-			Format: "%.1f", Values: map[string][]float64{}, AtMost: 1.5,
-		})
-	}
-	for range s.runs {
-		results, err := s.runScenarios(ctx, s.subjects, memoryLimitsMiB[1], fixedScenarios())
-		if err != nil {
-			return err
-		}
-		for i, runs := range results {
-			for name, r := range runs {
-				if r.failed > 0 {
-					return fmt.Errorf("%s: %s: %w: %v", name, lines[i].Condition,
-						errFailedRequests, r)
-				}
-				lines[i].Values[name] = append(lines[i].Values[name], millis(r.times[0]))
-			}
-		}
-	}
-	return s.record(lines...)
 }
 
 // geomean returns 1 for no values.

@@ -132,6 +132,9 @@ func (s *session) measureCells(ctx context.Context, c conditions) error {
 	// The highest rate comes last, so that an overload cannot affect the other rates.
 	for _, rate := range s.matrix.rates {
 		for _, op := range s.matrix.ops {
+			if op == opGet && c.sync > 0 && slices.Contains(s.matrix.syncs, 0) {
+				continue // a get syncs nothing, so this would repeat a cell
+			}
 			for _, at := range s.matrix.places {
 				key := cellKey{c.rtt, c.sync, op, at, rate}
 				if err := s.measureCell(ctx, key, beds); err != nil {

@@ -28,9 +28,6 @@ func puts(clients, conns, total, keySize, keySpace, valueSize int) load {
 	}
 }
 
-// largeValueKeys is the number of keys that get large values.
-const largeValueKeys = 1000
-
 // rangeKey is the key that the range benchmarks read. It is written before they start.
 const rangeKey = "bench"
 

@@ -22,7 +22,7 @@ const (
 	mixLeaseBytes, mixEventBytes = 400, 600
 	// Every mixListEvery, a page of mixPageKeys pods is listed with RangeStream.
 	mixListEvery, mixPageKeys = time.Second, 500
-	// Every mixCompactEvery of load, the history before the previous such moment is compacted.
+	// mixCompactEvery is the API server's compaction interval.
 	mixCompactEvery = 5 * time.Minute
 	// mixProgressEvery is the minimum time between an API server's progress requests.
 	mixProgressEvery = 100 * time.Millisecond
@@ -66,10 +66,10 @@ type mix struct {
 	created atomic.Int64
 	// caches has each client's watch of the pods during a run.
 	caches []*watchCache
-	// loaded is the length of all runs so far. The history starts at the revision compacted, and
-	// the next compaction is at nextCompaction.
-	loaded                    time.Duration
-	compacted, nextCompaction int64
+	// loaded is the length of all runs so far. After every compactEvery of it, the history is
+	// compacted at nextCompaction, which is the revision of the previous such moment.
+	loaded, compactEvery time.Duration
+	nextCompaction       int64
 }
 
 // watchCache stands for an API server's cache of one resource, which has its own watch stream.
@@ -104,7 +104,7 @@ func (m *mix) run(ctx context.Context, rate int, d time.Duration) (hammer.Figure
 	var periodic sync.WaitGroup
 	var listErr, compactErr error
 	periodic.Go(func() { listErr = m.listPages(ctx, d) })
-	periodic.Go(func() { compactErr = m.compact(ctx, compactionTimes(m.loaded, d)) })
+	periodic.Go(func() { compactErr = m.compact(ctx, m.compactionTimes(d)) })
 	figures, err := runWorkers(ctx, mixLoad(rate, d), m.newWorker)
 	periodic.Wait()
 	m.loaded += d
@@ -148,7 +148,7 @@ func (m *mix) fill(ctx context.Context) error {
 	for _, kv := range all.Kvs {
 		m.revisions[string(kv.Key)] = &kv.ModRevision
 	}
-	m.compacted, m.nextCompaction = all.Header.Revision, all.Header.Revision
+	m.nextCompaction = all.Header.Revision
 	return nil
 }
 
@@ -264,9 +264,9 @@ func (m *mix) listPages(ctx context.Context, d time.Duration) error {
 	return nil
 }
 
-// compactionTimes returns when a run of length d compacts, after earlier runs of length loaded.
-func compactionTimes(loaded, d time.Duration) (times []time.Duration) {
-	for at := mixCompactEvery - loaded%mixCompactEvery; at <= d; at += mixCompactEvery {
+// compactionTimes returns when the next run, of length d, compacts.
+func (m *mix) compactionTimes(d time.Duration) (times []time.Duration) {
+	for at := m.compactEvery - m.loaded%m.compactEvery; at <= d; at += m.compactEvery {
 		times = append(times, at)
 	}
 	return times
@@ -281,7 +281,7 @@ func (m *mix) compact(ctx context.Context, times []time.Duration) error {
 		if err != nil {
 			return fmt.Errorf("failed to compact: %w", err)
 		}
-		m.compacted, m.nextCompaction = m.nextCompaction, resp.Header.Revision
+		m.nextCompaction = resp.Header.Revision
 	}
 	return nil
 }

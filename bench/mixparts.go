@@ -7,13 +7,13 @@ import (
 	"slices"
 	"time"
 
-	clientv3 "go.etcd.io/etcd/client/v3"
-
 	"github.com/kvorum/kvorum/hammer"
 )
 
 const (
 	mixTitle                 = "Kubernetes mix, 12 KB pods"
+	compactionsTitle         = "Kubernetes mix, 300 requests/s, four compactions"
+	mixCPUMetric             = "server CPU, µs per request"
 	mixWarmUp, mixWarmUpRate = 3 * time.Second, 500
 )
 
@@ -35,7 +35,7 @@ func (s *session) withMixClusters(
 	defer beds.stop()
 	clusters := map[string]mixCluster{}
 	for name, b := range beds {
-		c := mixCluster{b, &mix{pods: s.scaled(mixPods)}}
+		c := mixCluster{b, &mix{pods: s.scaled(mixPods), compactEvery: mixCompactEvery}}
 		s.progress.step("%s: writing %d pods", name, c.mix.pods)
 		if c.mix.clients, err = b.connect(ctx); err != nil {
 			return err
@@ -60,19 +60,6 @@ func (c mixCluster) run(ctx context.Context, rate int, d time.Duration) (cost, e
 	})
 }
 
-// compactAll measures a compaction of the remaining history, for each revision in it.
-func (c mixCluster) compactAll(ctx context.Context) (cost, error) {
-	revision, err := c.mix.revision(ctx)
-	if err != nil {
-		return cost{}, err
-	}
-	return c.bed.measureCost(func() (hammer.Figures, error) {
-		_, err := c.mix.clients[0].Compact(ctx, revision, clientv3.WithCompactPhysical())
-		err = errors.Join(err, c.bed.awaitIdle(ctx))
-		return hammer.Figures{Done: revision - c.mix.compacted}, err
-	})
-}
-
 // measureMix records the cost of the Kubernetes mix at the rates of real clusters.
 func measureMix(ctx context.Context, s *session) error {
 	return s.withMixClusters(ctx, func(clusters map[string]mixCluster) error {
@@ -81,14 +68,14 @@ func measureMix(ctx context.Context, s *session) error {
 				return err
 			}
 		}
-		return s.compareCompaction(ctx, clusters)
+		return nil
 	})
 }
 
 func (s *session) compareMix(ctx context.Context, clusters map[string]mixCluster, rate int) error {
 	title := fmt.Sprintf("%s, %d requests/s", mixTitle, rate)
 	return s.compare(ctx, []line{
-		{Condition: title, Metric: "server CPU, µs per request", Format: "%.0f", AtMost: 0.5},
+		{Condition: title, Metric: mixCPUMetric, Format: "%.0f", AtMost: 0.5},
 		{Condition: title, Metric: "disk writes, KB per request", Format: "%.1f", AtMost: 0.5},
 		{Condition: title, Metric: "median latency, ms", Format: "%.2f", AtMost: 1},
 		{Condition: title, Metric: "99th percentile, ms", Format: "%.2f", AtMost: 1},
@@ -101,20 +88,29 @@ func (s *session) compareMix(ctx context.Context, clusters map[string]mixCluster
 	})
 }
 
-// compareCompaction records the cost that is missing from runs shorter than mixCompactEvery.
-func (s *session) compareCompaction(ctx context.Context, clusters map[string]mixCluster) error {
-	cpu, disk := map[string][]float64{}, map[string][]float64{}
-	for name, c := range clusters {
-		r, err := c.compactAll(ctx)
-		if err != nil {
-			return fmt.Errorf("%s: failed to compact: %w", name, err)
-		}
-		cpu[name], disk[name] = []float64{r.cpuMicros}, []float64{r.writtenKB}
+// measureCompactions records one long run of the mix. At six times the pace, each compaction has
+// the revisions of a cluster with 50 requests/s.
+func measureCompactions(ctx context.Context, s *session) error {
+	const rate, title = 300, compactionsTitle
+	every := time.Duration(s.scaled(int(mixCompactEvery / 6)))
+	lines := []line{
+		{Condition: title, Metric: mixCPUMetric, Format: "%.0f", AtMost: 0.5},
+		{Condition: title, Metric: "disk writes, KB per request", Format: "%.1f", AtMost: 0.5},
+		{Condition: title, Metric: p50Metric, Format: "%.1f", AtMost: 1},
+		{Condition: title, Metric: p99Metric, Format: "%.1f", AtMost: 1},
 	}
-	const title = mixTitle + ", compaction after all runs"
-	return s.record(
-		line{Condition: title, Metric: "server CPU, µs per revision", Format: "%.0f", Values: cpu},
-		line{Condition: title, Metric: "disk writes, KB per revision", Format: "%.1f", Values: disk})
+	return s.withMixClusters(ctx, func(clusters map[string]mixCluster) error {
+		return s.compareRuns(ctx, 1, lines, func(sub subject) ([]float64, error) {
+			c := clusters[sub.name]
+			c.mix.compactEvery = every
+			length := 4*every + every/2 // the last compaction has time to finish
+			s.progress.step("%s: running the mix for %v", sub.name, length)
+			r, err := c.run(ctx, rate, length-c.mix.loaded)
+			return []float64{
+				r.cpuMicros, r.writtenKB, millis(r.Latency.P50), millis(r.Latency.P99),
+			}, err
+		})
+	})
 }
 
 // measureSaturatedMix records the throughput of the Kubernetes mix. The client's CPU use shows how
@@ -124,7 +120,7 @@ func measureSaturatedMix(ctx context.Context, s *session) error {
 	return s.withMixClusters(ctx, func(clusters map[string]mixCluster) error {
 		return s.compare(ctx, []line{
 			{Condition: title, Metric: rateMetric, Format: "%.0f", AtLeast: 4},
-			{Condition: title, Metric: "server CPU, µs per request", Format: "%.0f"},
+			{Condition: title, Metric: mixCPUMetric, Format: "%.0f"},
 			{Condition: title, Metric: "client CPU, µs per request", Format: "%.0f"},
 			{Condition: title, Metric: anonMetric, Format: "%.0f", AtMost: 1},
 		}, func(sub subject) ([]float64, error) {
@@ -137,40 +133,6 @@ func measureSaturatedMix(ctx context.Context, s *session) error {
 			}
 			return []float64{r.Throughput, r.cpuMicros, r.clientMicros, mib(slices.Max(peaks))}, nil
 		})
-	})
-}
-
-// measureLargePuts records the throughput of 64 KiB puts from etcd's Go client.
-func measureLargePuts(ctx context.Context, s *session) error {
-	const title, workers = "puts of 64 KiB, etcd's Go client", 100
-	return s.compare(ctx, []line{
-		{Condition: title, Metric: rateMetric, Format: "%.0f", AtLeast: 2},
-		{Condition: title, Metric: "server CPU, µs per request", Format: "%.0f"},
-		{Condition: title, Metric: "disk writes, KB per request", Format: "%.1f"},
-	}, func(sub subject) ([]float64, error) {
-		b, err := s.start(ctx, withQuota(sub, mixQuotaBytes), conditions{})
-		if err != nil {
-			return nil, err
-		}
-		defer b.stop()
-		clients, err := b.connect(ctx)
-		if err != nil {
-			return nil, err
-		}
-		defer clients.close()
-		l := hammer.Load{Clients: workers, Requests: int64(s.scaled(10_000))}
-		newWorker := func(n int) hammer.ClientFunc {
-			values := newObjectValues()
-			return func(ctx context.Context) (string, error) {
-				key := string(podKey(values.random.IntN(largeValueKeys)))
-				_, err := clients.of(n).Put(ctx, key, values.next(largeValue))
-				return opPut, err
-			}
-		}
-		r, err := b.measureCost(func() (hammer.Figures, error) {
-			return runWorkers(ctx, l, newWorker)
-		})
-		return []float64{r.Throughput, r.cpuMicros, r.writtenKB}, err
 	})
 }
 

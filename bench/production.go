@@ -24,87 +24,53 @@ const productionCommand = "production"
 type part struct {
 	name, help string
 	measure    func(context.Context, *session) error
-	// optional parts run only if --only names them.
-	optional bool
+	// file holds the published results. Only the parts of productionFile run without --only.
+	file string
 }
 
-// parts lists the parts in the order of the published table.
-func parts() []part {
-	all := []part{
-		{
-			name: "apiserver", help: "requests through a real Kubernetes API server",
-			measure: measureAPIServer, optional: true,
-		},
-		{name: latencyName, help: "the latency matrix", measure: measureLatency},
-		{
-			name: "objects", help: "memory: " + objectsFootprint.title,
-			measure: objectsFootprint.measure,
-		},
-		{name: "light", help: "memory: " + lightFootprint.title, measure: lightFootprint.measure},
-		{name: "budget", help: "memory: " + budgetTitle, measure: measureBudget},
-		{name: "failover", help: "time to recover from a leader kill", measure: measureFailover},
-		{
-			name: fairnessName, help: "one user's latency and leases during another's flood",
-			measure: measureFairness, optional: true,
-		},
-		{name: "firstputs", help: "the first 100,000 puts", measure: measureFirstPuts},
+// parts lists the parts in the order of the published tables.
+func parts() (all []part) {
+	file := productionFile
+	add := func(name, help string, measure func(context.Context, *session) error) {
+		all = append(all, part{name, help, measure, file})
 	}
+	add("apiserver", "requests through a real Kubernetes API server", measureAPIServer)
+	add(latencyName, "the latency matrix", measureLatency)
+	add("objects", "memory: "+objectsFootprint.title, objectsFootprint.measure)
+	add("light", "memory: "+lightFootprint.title, lightFootprint.measure)
+	add("budget", "memory: "+budgetTitle, measureBudget)
+	add("failover", "time to recover from a leader kill", measureFailover)
+	add(fairnessName, "one user's latency and leases during another's flood", measureFairness)
 	for _, r := range saturationRows {
-		all = append(all, part{name: r.name, help: r.row(false).title, measure: r.measure})
+		add(r.name, r.row(false).title, r.measure)
 	}
-	return append(all,
-		part{name: "kubernetes", help: "Kubernetes at saturation", measure: measureKubernetes},
-		part{name: "mix", help: "cost of the Kubernetes mix at --mix-rates", measure: measureMix},
-		part{name: "mixmax", help: "the Kubernetes mix at saturation", measure: measureSaturatedMix},
-		part{name: "puts64k", help: "puts of 64 KiB from etcd's Go client", measure: measureLargePuts},
-		part{name: "lists", help: "list --recovery-gb", measure: measureLists},
-		part{name: "recovery", help: "save and recover --recovery-gb", measure: measureRecovery},
-		part{
-			name: "incident", help: "--recovery-gb under load: compaction, leader kill, replacement",
-			measure: measureIncident, optional: true,
-		},
-		part{
-			name: "clusters", help: "idle logical clusters against as many etcd clusters",
-			measure: measureClusters, optional: true,
-		},
-		part{
-			name: "density", help: "300 idle logical clusters, and how many keep up with writes",
-			measure: measureDensity, optional: true,
-		},
-		part{
-			name: "tenants", help: "logical clusters during a flood and a kill",
-			measure: measureTenants, optional: true,
-		},
-		part{
-			name: "harmless", help: "generated mixes of applications, also without protections",
-			measure: measureMixes, optional: true,
-		},
-		part{
-			name: "bursts", help: "large bursts and lock queues next to a light client",
-			measure: measureBursts, optional: true,
-		},
-		part{name: "large", help: "--large-gb in 1 GiB", measure: measureLarge, optional: true},
-		part{name: "scrub", help: "a scrub of --large-gb", measure: measureScrub, optional: true},
-		part{name: "search", help: "the worst of all RPCs", measure: measureSearch, optional: true},
-		part{name: "reconnect", help: "watchers resume", measure: measureReconnect, optional: true},
-	)
+	add("mix", "cost of the Kubernetes mix at --mix-rates", measureMix)
+	add("compactions", "the Kubernetes mix across four compactions", measureCompactions)
+	add("mixmax", "the Kubernetes mix at saturation", measureSaturatedMix)
+	add("clusters", "idle logical clusters against as many etcd clusters", measureClusters)
+	add("density", "300 idle logical clusters, and how many keep up with writes", measureDensity)
+	add("tenants", "logical clusters during a flood and a kill", measureTenants)
+	add("harmless", "generated mixes of applications, also without protections", measureMixes)
+	add("lists", "list --recovery-gb", measureLists)
+	add("recovery", "save and recover --recovery-gb", measureRecovery)
+
+	file = searchFile
+	add("search", "the worst of all RPCs", measureSearch)
+	add("reconnect", "watchers resume", measureReconnect)
+
+	file = largeFile
+	add("incident", "--recovery-gb under load: compaction, kill, replacement", measureIncident)
+	add("large", "--large-gb in 1 GiB", measureLarge)
+	add("scrub", "a scrub of --large-gb", measureScrub)
+	return all
 }
 
 // kvorumParts require features or commands of Kvorum, so they cannot run with --self.
 var kvorumParts = []string{
-	"budget", "kubernetes", "incident", "clusters", "tenants", "large", "harmless", "bursts",
-	"scrub", "density",
+	"budget", "incident", "clusters", "tenants", "large", "harmless", "scrub", "density",
 }
 
 func (p part) requiresKvorum() bool { return slices.Contains(kvorumParts, p.name) }
-
-// file returns the file that holds a part's published results.
-func (p part) file() string {
-	if p.name == "search" || p.name == "reconnect" {
-		return searchFile
-	}
-	return productionFile
-}
 
 // session is one invocation of the production benchmark.
 type session struct {
@@ -233,7 +199,7 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 	flags.Usage = func() {
 		fmt.Fprint(stderr, productionUsage)
 		for _, p := range parts() {
-			if p.optional {
+			if p.file != productionFile {
 				p.help += " (only with --only)"
 			}
 			fmt.Fprintf(stderr, "  %-17s%s\n", p.name, p.help)
@@ -245,26 +211,26 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 	listFlag(flags, &o.parts, "only", "", "comma-separated `parts` to run", parsePart)
 	listFlag(flags, &o.systems, "systems", "kvorum,etcd", "`systems` to measure, except in search",
 		oneOf(kvorumName, etcdName))
-	listFlag(flags, &m.rtts, "rtt", "0,2ms,30ms", "latency: round-trip `times` between members",
+	listFlag(flags, &m.rtts, "rtt", "0,30ms", "latency: round-trip `times` between members",
 		parseDelay)
 	listFlag(flags, &m.syncs, "sync", "0,2ms", "latency: `times` added to each sync", parseDelay)
 	listFlag(flags, &m.rates, "rates", "100,1000,5000", "latency: `requests` per second", parseRate)
 	listFlag(flags, &m.ops, "ops", "put,get", "latency: `operations`", oneOf(opPut, opGet))
 	listFlag(flags, &m.places, "at", "leader,all", "latency: `members` that receive the requests",
 		oneOf(placeLeader, placeEach))
-	flags.DurationVar(&m.duration, "duration", 5*time.Second, fmt.Sprintf(
+	flags.DurationVar(&m.duration, "duration", 2*time.Second, fmt.Sprintf(
 		"latency: length of a run; %d times as long below %d requests/s", lowRateFactor, lowRate))
-	flags.DurationVar(&o.steady, "memory-duration", 30*time.Second,
+	flags.DurationVar(&o.steady, "memory-duration", 10*time.Second,
 		"length of a steady workload: for memory, apiserver, mix, mixmax, incident and tenants")
-	listFlag(flags, &o.mixRates, "mix-rates", "100,500,1000", "mix: `requests` per second", parseRate)
+	listFlag(flags, &o.mixRates, "mix-rates", "100,1000", "mix: `requests` per second", parseRate)
 	flags.Float64Var(&o.recoveryGB, "recovery-gb", defaultRecoveryGB,
 		"lists, recovery and incident: gigabytes of pods on each member")
 	flags.Float64Var(&o.largeGB, "large-gb", defaultLargeGB,
 		"large, scrub: gigabytes of pods; about half as much disk space is required")
-	flags.IntVar(&o.runs, "runs", 3, "runs of each system for each result; incident runs once")
+	flags.IntVar(&o.runs, "runs", 3, "runs of each system for each result; long parts run once")
 	flags.BoolVar(&o.quick, "quick", false, "send a tenth of the requests in the saturation rows")
 	flags.BoolVar(&o.self, "self", false, "compare etcd with itself to show the measurement noise")
-	flags.IntVar(&o.mixes, "mixes", 200, "harmless: number of mixes")
+	flags.IntVar(&o.mixes, "mixes", 60, "harmless: number of mixes")
 	flags.IntVar(&o.firstSeed, "seed", 0, "seed of the search, and of the first mix of harmless")
 	listFlag(flags, &o.pairs, "pairs", "", "search: `pairs` such as keys+users (default all)",
 		oneOf(search.Pairs()...))
@@ -293,11 +259,11 @@ func parseProduction(args []string, stderr io.Writer) (o productionOptions, err 
 	}
 	if o.parts == nil {
 		o.parts = slices.DeleteFunc(parts(), func(p part) bool {
-			return p.optional || o.self && p.requiresKvorum()
+			return p.file != productionFile || o.self && p.requiresKvorum()
 		})
 	}
 	slices.Sort(o.matrix.rates)
-	inOtherFile := func(p part) bool { return p.file() != o.parts[0].file() }
+	inOtherFile := func(p part) bool { return p.file != o.parts[0].file }
 	longest := max(lowRateFactor*o.matrix.duration, o.steady) + leadIn
 	switch {
 	case flags.NArg() > 0:
@@ -327,7 +293,7 @@ func parseProduction(args []string, stderr io.Writer) (o productionOptions, err 
 	case o.write && (o.pairs != nil || o.rows != nil || o.scale != 1):
 		err = errors.New("--write publishes the whole search: omit --pairs, --rows and --scale")
 	case o.write && slices.ContainsFunc(o.parts, inOtherFile):
-		err = errors.New("search and reconnect have their own table: --write them separately")
+		err = errors.New("these parts belong to different tables: --write them separately")
 	case o.discard && !o.write:
 		err = errors.New("--new-table requires --write")
 	case o.write && (o.quick || len(o.kvorumFlags) > 0 || !slices.Contains(o.systems, etcdName) ||
@@ -396,14 +362,14 @@ func (s *session) prepare(ctx context.Context) (err error) {
 	if s.measured.Facts, err = gather(ctx, s.tools, s.dir, time.Now()); err != nil {
 		return err
 	}
-	s.measured.file = s.parts[0].file()
+	s.measured.file = s.parts[0].file
 	if !s.write || s.discard {
 		return nil
 	}
 	if s.stored, err = readResults(s.repo, s.measured.file); err != nil {
 		return err
 	}
-	return s.stored.checkMachine(s.measured.Facts)
+	return s.stored.checkOrigin(s.measured.Facts)
 }
 
 // partDir returns a directory that is removed after the running part.

@@ -145,7 +145,7 @@ func TestPublishMergesParts(t *testing.T) {
 		of := func(d time.Duration) latency {
 			return latency{P50: d, P99: d, MemberP50: []time.Duration{ms, d}}
 		}
-		return cell{cellKey{wideRTT, 0, opPut, placeEach, rate}, "old", map[string]latency{
+		return cell{cellKey{wideRTT, 0, opPut, placeEach, rate}, "abc", map[string]latency{
 			kvorumName: of(kvorum), etcdName: of(64 * ms),
 		}}
 	}
@@ -158,9 +158,9 @@ func TestPublishMergesParts(t *testing.T) {
 	for _, measured := range []results{
 		{
 			Cells: []cell{cellOf(100, 32*ms), cellOf(1000, 81*ms), cellOf(5000, 40*ms)},
-			Lines: []line{lineOf("objects", "old", 30), lineOf("light", "old", 40)},
+			Lines: []line{lineOf("objects", "abc", 30), lineOf("light", "abc", 40)},
 		},
-		{Cells: []cell{cellOf(1000, 32*ms)}, Lines: []line{lineOf("light", "new", 5)}},
+		{Cells: []cell{cellOf(1000, 32*ms)}, Lines: []line{lineOf("light", "abc", 5)}},
 	} {
 		stored, err := readResults(repo, productionFile)
 		measured.file = productionFile
@@ -171,9 +171,8 @@ func TestPublishMergesParts(t *testing.T) {
 	page, _ := os.ReadFile(filepath.Join(repo, "docs/concepts/performance.md"))
 	_, table, _ := strings.Cut(string(page), "---|\n")
 	want := `| 30 ms round trip, 1000 puts/s at all members | p50, ms | 32.0 | 64.0 | **0.50** | ≤ 1×: met |
-| **Worst:** objects | MiB | 30 | 10 | **3.00** | ≤ 1×: **missed** |
 `
-	if !strings.Contains(table, want) || !strings.Contains(string(page), "commit old, new") ||
+	if !strings.Contains(table, want) || !strings.Contains(string(page), "commit abc.") ||
 		!strings.Contains(string(page), "9 of 11 targets") {
 		t.Errorf("got:\n%s\nwant the rows:\n%s", page, want)
 	}
@@ -186,39 +185,10 @@ func TestPublishMergesParts(t *testing.T) {
 		t.Error(err)
 	}
 	stored, _ := readResults(repo, productionFile)
-	if stored.checkMachine(facts{Cores: 64}) == nil {
-		t.Error("results from another machine were accepted")
-	}
-}
-
-func TestHeadlineEndsWithTheWorstResult(t *testing.T) {
-	slow := cell{cellKey{0, 0, opGet, placeEach, 100}, "", map[string]latency{
-		kvorumName: {P50: ms, P99: 3 * ms}, etcdName: {P50: ms, P99: ms},
-	}}
-	cellRow := slow.String() + " | p99, ms | 3.0 | 1.0 | 3.00×"
-	for _, c := range []struct {
-		line         line
-		kvorum, etcd float64
-		want         string
-	}{
-		{line{Metric: peakMetric}, 4, 1, "x | " + peakMetric + " | 4 | 1 | 4.00×"},
-		{line{Metric: peakMetric}, 1, 9, cellRow},
-		{line{Metric: peakMetric}, 9, 0, cellRow},
-		{line{Metric: rateMetric}, 1, 4, "x | " + rateMetric + " | 1 | 4 | 0.25×"},
-		{line{Metric: rateMetric}, 1, 2, cellRow},
-		{line{Metric: "requests/s"}, 9, 1, cellRow},
-		{line{Metric: "score", AtLeast: 1}, 9, 1, cellRow},
-		{line{Metric: "disk, MB/s", AtMost: 1}, 1, 9, cellRow},
-	} {
-		c.line.Condition, c.line.Format = "x", "%.0f"
-		c.line.Values = map[string][]float64{kvorumName: {c.kvorum}, etcdName: {c.etcd}}
-		got := results{Cells: []cell{slow}, Lines: []line{c.line}}.headline()
-		if !strings.HasSuffix(got, "| **Worst:** "+c.want+" |\n") {
-			t.Errorf("%+v: got\n%swant the last row %q", c.line, got, c.want)
+	for _, f := range []facts{{}, {Cores: 64}, {Commit: "other"}, {Etcd: "3.8.0"}} {
+		if err := stored.checkOrigin(f); (err == nil) != (f == facts{}) {
+			t.Errorf("adding results from %+v: %v", f, err)
 		}
-	}
-	if got := (results{}).headline(); strings.Contains(got, "Worst") {
-		t.Errorf("without results: %s", got)
 	}
 }
 
@@ -237,22 +207,12 @@ func TestAFailedPartKeepsItsOtherResults(t *testing.T) {
 
 func TestMixCompactsEveryFiveMinutesOfLoad(t *testing.T) {
 	var got []string
-	var loaded time.Duration
+	m := mix{compactEvery: mixCompactEvery}
 	for _, minutes := range []time.Duration{3, 2, 4, 7} {
-		got = append(got, fmt.Sprint(compactionTimes(loaded, minutes*time.Minute)))
-		loaded += minutes * time.Minute
+		got = append(got, fmt.Sprint(m.compactionTimes(minutes*time.Minute)))
+		m.loaded += minutes * time.Minute
 	}
 	if want := "[[] [2m0s] [] [1m0s 6m0s]]"; fmt.Sprint(got) != want {
 		t.Errorf("got %v, want %s", got, want)
-	}
-}
-
-func TestMergedResultsNameEveryEtcd(t *testing.T) {
-	of := func(part, etcd string) results {
-		return results{Facts: facts{Etcd: etcd}, Lines: []line{{Part: part}}}
-	}
-	all := of("light", "3.7.5").over(of("mix", "3.7.5").over(of("objects", "3.7.3")))
-	if want := "3.7.3 and 3.7.5"; all.Facts.Etcd != want {
-		t.Errorf("got %q, want %q", all.Facts.Etcd, want)
 	}
 }

@@ -1,11 +1,9 @@
 package main
 
 import (
-	"errors"
 	"flag"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 )
 
@@ -14,33 +12,20 @@ var update = flag.Bool("update", false, "regenerate the published tables from th
 // TestPublishedResults checks that the generated sections of the documents match the stored
 // results.
 func TestPublishedResults(t *testing.T) {
-	production, err := readResults("..", productionFile)
-	search, searchErr := readResults("..", searchFile)
-	if err := errors.Join(err, searchErr); err != nil {
-		t.Fatal(err)
-	}
-	if production.empty() {
-		t.Skipf("%s does not exist: run make bench-production ARGS=--write", productionFile)
-	}
-	if *update {
-		if err := errors.Join(production.publish(".."), search.publish("..")); err != nil {
+	for _, file := range []string{productionFile, searchFile, largeFile} {
+		r, err := readResults("..", file)
+		if err == nil && *update {
+			err = r.publish("..")
+		}
+		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	// The apiserver part is optional, so a new table may lack all of its results.
-	hasAPI := slices.ContainsFunc(production.Lines, func(l line) bool {
-		return l.Part == "apiserver"
-	})
-	for _, f := range featured {
-		exists := slices.ContainsFunc(production.allLines(), func(l line) bool {
-			return l.Condition == f.condition && l.Metric == f.metric
-		})
-		if !exists && (hasAPI || f.condition != apiAllTitle) {
-			t.Errorf("the featured result %q of %q does not exist", f.metric, f.condition)
+		if got := len(r.featuredLines(false)); file == productionFile && got != len(featured) {
+			t.Errorf("only %d of %d featured results exist", got, len(featured))
 		}
-	}
-	for _, s := range append(production.sections(), search.sections()...) {
-		checkSection(t, filepath.Join("..", s.path), s.marks, s.text)
+		for _, s := range r.sections() {
+			checkSection(t, filepath.Join("..", s.path), s.marks, s.text)
+		}
 	}
 }
 

@@ -138,7 +138,7 @@ func (r *remote) clear(ctx context.Context) error {
 }
 
 func (r *remote) measure(ctx context.Context, rate int, stdout io.Writer) error {
-	m := &mix{pods: r.pods, clients: r.clients}
+	m := &mix{pods: r.pods, clients: r.clients, compactEvery: mixCompactEvery}
 	if err := m.fill(ctx); err != nil {
 		return err
 	}
@@ -161,7 +161,8 @@ func (r *remote) measure(ctx context.Context, rate int, stdout io.Writer) error 
 		}
 		servers, busiest = servers+mean.CPU, max(busiest, mean.CPU)
 	}
-	_, err = fmt.Fprintf(stdout, "| %.0f | %.2f | %.2f | %.0f | %.2f | %.2f |\n", figures.Throughput,
+	_, err = fmt.Fprintf(stdout, "| %.0f | %.2f | %.2f | %.0f | %.2f | %.2f |\n",
+		figures.Throughput,
 		millis(figures.Latency.P50), millis(figures.Latency.P99), servers*1e6/figures.Throughput,
 		busiest, client)
 	return err

@@ -8,13 +8,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 )
 
 // Files that hold the results of the production benchmark, relative to the repository.
 const (
 	productionFile = "bench/results/production.json"
 	searchFile     = "bench/results/search.json"
+	largeFile      = "bench/results/large.json"
 	latencyChart   = "bench/results/latency.png"
 )
 
@@ -23,7 +23,7 @@ type results struct {
 	Facts facts  `json:"facts"`
 	Lines []line `json:"lines"`
 	Cells []cell `json:"latency,omitempty"`
-	// file is productionFile or searchFile. Each can come from a different machine.
+	// file is productionFile, searchFile or largeFile. Each can come from a different machine.
 	file string
 	// unfinished holds the parts that are running or have failed. They replace only the stored
 	// lines that they have measured.
@@ -66,15 +66,6 @@ func (l line) ratio() (float64, bool) {
 	return kvorum / etcd, measured && etcd != 0
 }
 
-// higherIsBetter reports the direction of a line's metric. A target determines it. Without one,
-// higher is better only for rates.
-func (l line) higherIsBetter() bool {
-	if l.AtLeast != 0 || l.AtMost != 0 {
-		return l.AtMost == 0
-	}
-	return strings.HasSuffix(l.Metric, "/s") || strings.HasPrefix(l.Metric, "throughput")
-}
-
 // check compares a line with its target. checked is false without a target, or if a required value
 // was not measured. An overloaded Kvorum misses every target.
 func (l line) check() (met, checked bool) {
@@ -105,11 +96,15 @@ func readResults(repo, file string) (r results, err error) {
 	return r, nil
 }
 
-// checkMachine returns an error if r was measured on other hardware.
-func (r results) checkMachine(now facts) error {
-	if !r.empty() && (r.Facts.CPU != now.CPU || r.Facts.Cores != now.Cores) {
-		return fmt.Errorf("the results in %s are from another machine (%s, %d cores): start a new "+
-			"table with --new-table", r.file, r.Facts.CPU, r.Facts.Cores)
+// checkOrigin returns an error unless new results may share a table with r: they must have the same
+// commit, etcd and hardware.
+func (r results) checkOrigin(now facts) error {
+	origin := func(f facts) string {
+		return fmt.Sprintf("commit %s, etcd %s, %s, %d cores", f.Commit, f.Etcd, f.CPU, f.Cores)
+	}
+	if !r.empty() && origin(r.Facts) != origin(now) {
+		return fmt.Errorf("%s is from %s, but this run has %s: rerun all of its parts with "+
+			"--new-table", r.file, origin(r.Facts), origin(now))
 	}
 	return nil
 }
@@ -135,9 +130,6 @@ func (r results) over(old results) results {
 	}
 	if len(all.Lines) > len(r.Lines) || len(all.Cells) > len(r.Cells) {
 		all.Facts.ThrottledRuns += old.Facts.ThrottledRuns // any of them may remain
-		if all.Facts.Etcd = old.Facts.Etcd; !strings.HasSuffix(old.Facts.Etcd, r.Facts.Etcd) {
-			all.Facts.Etcd += " and " + r.Facts.Etcd
-		}
 	}
 	order := parts()
 	place := func(l line) int {
@@ -170,6 +162,9 @@ func (r results) sections() []section {
 	}
 	if r.file == searchFile {
 		return []section{{"bench/RESULTS.md", named("search"), r.full()}}
+	}
+	if r.file == largeFile {
+		return []section{{"bench/RESULTS.md", named("large"), r.full()}}
 	}
 	return []section{
 		{"bench/RESULTS.md", named("production"), r.full()},

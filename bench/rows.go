@@ -27,8 +27,6 @@ const (
 	manyConns   = 100
 	keySize     = 8
 	keySpace    = 100_000
-	// largeValue is the size of a large value in bytes.
-	largeValue = 64 << 10
 	// A run times out after runTimeout plus timeoutPerRequest for each request.
 	runTimeout        = 5 * time.Minute
 	timeoutPerRequest = time.Millisecond

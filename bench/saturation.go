@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"slices"
 )
 
@@ -16,13 +15,10 @@ type saturationRow struct {
 	minRate, maxCPU float64
 }
 
-// Targets for puts at saturation, as ratios to etcd.
-const minPutRate, maxPutCPU = 3, 0.25
-
 var saturationRows = []saturationRow{
 	{name: "puts1", divisor: 5},
 	{name: "puts1f", divisor: 5},
-	{name: "puts1000", divisor: 1, minRate: minPutRate, maxCPU: maxPutCPU},
+	{name: "puts1000", divisor: 1, minRate: 3, maxCPU: 0.25},
 	{name: "ranges1000", divisor: 2, minRate: 2.2},
 }
 
@@ -89,31 +85,4 @@ func valuesOf[T any](runs map[string][]T, value func(T) float64) map[string][]fl
 		}
 	}
 	return out
-}
-
-// measureFirstPuts measures the first puts of a new cluster, without a warm-up.
-func measureFirstPuts(ctx context.Context, s *session) error {
-	total := keySpace
-	if s.quick {
-		total /= 10
-	}
-	title := fmt.Sprintf("the first %d puts after a start, %d clients", total, manyClients)
-	l := puts(manyClients, manyConns, total, keySize, keySpace, valueSize)
-	samples := map[string][]sample{}
-	for range s.runs {
-		for _, sub := range s.subjects {
-			b, err := s.start(ctx, sub, conditions{})
-			if err != nil {
-				return err
-			}
-			one, err := l.run(ctx, b.Cluster, b.Endpoints())
-			if b.stop(); err != nil {
-				return fmt.Errorf("%s: %w", sub.name, err)
-			}
-			s.progress.step("%s: %-6s %.0f/s, %.2f cpu-s per 100,000, peak RSS %.0f MiB", title,
-				sub.name, one.Throughput, one.CPU.Seconds(), mib(one.Peak))
-			samples[sub.name] = append(samples[sub.name], one)
-		}
-	}
-	return s.record(saturationRow{minRate: minPutRate, maxCPU: maxPutCPU}.lines(title, samples)...)
 }

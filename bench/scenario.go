@@ -82,7 +82,6 @@ func (s scenario) run(ctx context.Context, b *testbed, number int) (scenarioResu
 	}
 	for i, a := range s.apps {
 		apps.Go(func() {
-			time.Sleep(a.delay)
 			if c := r.connect(i); c != nil {
 				r.result.times[i] = a.run(r, c)
 			}

@@ -30,7 +30,8 @@ var featured = []struct {
 	{apiAllTitle, apiStartupMetric(apiPods), true},
 	{cellKey{wideRTT, 0, opPut, placeEach, 1000}.String(), p50Metric, true},
 	{"puts, 1000 clients", rateMetric, true},
-	{mixTitle + ", 500 requests/s", "server CPU, µs per request", false},
+	{compactionsTitle, p99Metric, true},
+	{compactionsTitle, mixCPUMetric, false},
 	{"three members, 1.2 GB of 12 KB pods", "list all pods with RangeStream, s", true},
 	{objectsFootprint.title, anonMetric, true},
 	{lightFootprint.title, anonMetric, true},
@@ -71,7 +72,7 @@ func (r results) allLines() (all []line) {
 	return append(all, r.Lines...)
 }
 
-// featuredLines returns the featured results that were measured, and then the worst of all.
+// featuredLines returns the featured results that were measured.
 func (r results) featuredLines(forREADME bool) (lines []line) {
 	all := r.allLines()
 	for _, f := range featured {
@@ -81,10 +82,6 @@ func (r results) featuredLines(forREADME bool) (lines []line) {
 		if i >= 0 && (f.inREADME || !forREADME) {
 			lines = append(lines, all[i])
 		}
-	}
-	if worst := r.worst(); worst.Condition != "" {
-		worst.Condition = "**Worst:** " + worst.Condition
-		lines = append(lines, worst)
 	}
 	return lines
 }
@@ -129,7 +126,7 @@ func (r results) preamble() string {
 	if f.ThrottledRuns > 0 {
 		throttled = fmt.Sprintf("- **The disk was throttled in %d runs.**\n", f.ThrottledRuns)
 	}
-	return fmt.Sprintf("- Kvorum at commit %s.\n- etcd %s; last measured on %s.\n"+
+	return fmt.Sprintf("- Kvorum at commit %s.\n- etcd %s; measured on %s.\n"+
 		"- %s, %d cores, %d MiB, Linux %s, %s, %s.\n- A synced 4 KiB write takes %.0f µs.\n"+
 		"- %d of %d targets are met%s.\n",
 		strings.Join(commits, ", "), f.Etcd, f.Date, f.CPU, f.Cores, f.MemoryMiB, f.Kernel,
@@ -296,23 +293,7 @@ func (r results) delayAccuracy() string {
 		"|---|--:|--:|--:|--:|\n" + b.String()
 }
 
-// worst returns the line in which Kvorum compares least favorably with etcd. Half of etcd's
-// throughput ranks the same as twice its latency.
-func (r results) worst() (worst line) {
-	highest := 0.0
-	for _, l := range r.allLines() {
-		factor, known := l.ratio()
-		if l.higherIsBetter() {
-			factor = 1 / factor
-		}
-		if known && factor > highest {
-			worst, highest = l, factor
-		}
-	}
-	return worst
-}
-
-// headline renders the README's table: a fixed selection of results, and the worst of all.
+// headline renders the README's table.
 func (r results) headline() string {
 	var b strings.Builder
 	b.WriteString("| Workload | Metric | Kvorum | etcd | Ratio |\n|---|---|--:|--:|--:|\n")
