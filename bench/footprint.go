@@ -57,15 +57,18 @@ type footprint struct {
 	// request a linearizable get.
 	kubernetes bool
 	atMost     float64
+	// periods is the length of the workload, in units of --memory-duration.
+	periods time.Duration
 }
 
 var (
 	objectsFootprint = footprint{
 		title: "50,000 objects of 4 KiB, mTLS, 1000 requests/s", keys: 50_000, size: 4 << 10,
-		rate: 1000, kubernetes: true, atMost: 1.25,
+		rate: 1000, kubernetes: true, atMost: 1.25, periods: 1,
 	}
 	lightFootprint = footprint{
 		title: "1000 keys, 500 puts/s", keys: 1000, size: valueSize, rate: 500, atMost: 1.5,
+		periods: 3, // Kvorum's buffers fill slowly at this rate, so a short run would favor it
 	}
 )
 
@@ -93,8 +96,9 @@ func (f footprint) run(ctx context.Context, s *session, sub subject) ([]int64, e
 	defer b.stop()
 	stop := watchAnon(b.Cluster)
 	if err = b.fill(ctx, fillClients, f.keys, f.size); err == nil {
-		s.progress.step("%s: %s: running the workload for %v", f.title, sub.name, s.steady)
-		err = f.load(ctx, b, s.steady)
+		s.progress.step("%s: %s: running the workload for %v", f.title, sub.name,
+			f.periods*s.steady)
+		err = f.load(ctx, b, f.periods*s.steady)
 	}
 	peaks, sampleErr := stop()
 	return peaks, errors.Join(err, sampleErr)
