@@ -16,9 +16,9 @@
 //
 // # On-disk format
 //
-// A segment is a file named <seq>.log, where seq has 16 hexadecimal digits. It is either
-// zero-filled or recycled, and is synced at its final size before it gets that name, so appends
-// never change file metadata. Fixed-size integers are little-endian, and varints are as in
+// A segment is a file named <seq>.log or <seq>.seg, where seq has 16 hexadecimal digits. It is
+// either zero-filled or recycled, and is synced at its final size before it gets that name, so
+// appends never change file metadata. Fixed-size integers are little-endian, and varints are as in
 // binary.AppendUvarint.
 //
 // A segment consists of a header and a sequence of records:
