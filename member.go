@@ -127,6 +127,7 @@ func (c Config) node() (*node.Config, error) {
 	n.HasPeers = len(c.InitialCluster) > 1 || len(c.Join) > 0
 	n.Entry = node.Entry{
 		Join: node.Join{At: c.Join, Options: c.outgoingTLS()}, AskMax: probeTimeout,
+		HadData: n.Entry.HadData,
 	}
 	return n, nil
 }

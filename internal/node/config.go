@@ -1,7 +1,6 @@
 package node
 
 import (
-	"errors"
 	"log/slog"
 	"net"
 	"net/http"
@@ -135,6 +134,9 @@ type HTTP struct {
 // Entry configures how a member without data finds its cluster. With the zero value, the member
 // bootstraps the cluster in Server.InitialCluster.
 type Entry struct {
+	// HadData is set if the flags were read for a directory that had data or was unreadable. Those
+	// of a first start were then ignored, so an empty directory must not be used.
+	HadData bool
 	// Existing is set if the cluster in Server.InitialCluster is already running.
 	Existing bool
 	// AutoJoin makes the member add itself if that cluster is running and does not list it.
@@ -206,11 +208,4 @@ func WasRemoved(fs vfs.FS, dir string) bool { return datadir.Removed(fs, dir) }
 // comes from that data and Entry is ignored.
 func Started(fs vfs.FS, dir string) bool {
 	return datadir.Started(fs, dir) || etcdmigrate.HasEtcdData(fs, dir)
-}
-
-// MayBeEmpty is the opposite of Started, except that both hold during a read error. The member may
-// then need its Entry, without which it would bootstrap a cluster of its own.
-func MayBeEmpty(fs vfs.FS, dir string) bool {
-	id, err := datadir.ReadIdentity(fs, dir)
-	return !id.Complete && !errors.Is(err, datadir.ErrDamaged) && !etcdmigrate.HasEtcdData(fs, dir)
 }

@@ -31,7 +31,8 @@ type observation struct {
 func (s *starter) observeDisk(last startup.Failure) {
 	c := &s.Server
 	disk, id := startup.ObserveDisk(c.FS, c.DataDir, c.LogDir, last)
-	repairs := c.Autopilot && !c.ForceNewCluster && !etcdmigrate.HasEtcdData(c.FS, c.DataDir)
+	etcd, etcdErr := etcdmigrate.FindEtcdData(c.FS, c.DataDir)
+	repairs := c.Autopilot && !c.ForceNewCluster && !etcd && etcdErr == nil
 	var err error
 	switch {
 	case last.Err != nil && !repairs:
@@ -46,6 +47,10 @@ func (s *starter) observeDisk(last startup.Failure) {
 		disk.Err = openError(c.DataDir, disk.Err)
 	default:
 		disk, err = s.prepareDisk(disk, repairs)
+		if err == nil && disk.State == startup.Empty && (etcdErr != nil || s.Entry.HadData) {
+			err = fmt.Errorf("data directory %s: %w", c.DataDir,
+				cmp.Or(etcdErr, datadir.ErrChanged))
+		}
 		err = openError(c.DataDir, err)
 	}
 	if err != nil {
@@ -69,6 +74,7 @@ func (s *starter) prepareDisk(disk startup.Disk, repairs bool) (startup.Disk, er
 	}
 	id, readErr := datadir.ReadIdentity(c.FS, c.DataDir)
 	started := id.Complete || readErr != nil && !errors.Is(readErr, datadir.ErrForeign)
+	etcd, etcdErr := etcdmigrate.FindEtcdData(c.FS, c.DataDir)
 	switch {
 	case errors.As(readErr, new(*os.PathError)):
 		// The member must not resume: if the error passed, server.Open could bootstrap a cluster.
@@ -78,9 +84,11 @@ func (s *starter) prepareDisk(disk startup.Disk, repairs bool) (startup.Disk, er
 		}
 		return disk, errors.Join(readErr, dir.Close())
 	case disk.State == startup.Removed && s.rejoins() && !c.ForceNewCluster:
-	case c.ForceNewCluster, started, etcdmigrate.HasEtcdData(c.FS, c.DataDir):
+	case c.ForceNewCluster, started, etcd:
 		disk.State, disk.Reason, disk.Err = startup.Usable, "", nil
 		return disk, nil
+	case etcdErr != nil:
+		return disk, etcdErr
 	case !repairs:
 		disk.State, disk.Err = startup.Empty, nil
 		return disk, nil
@@ -102,7 +110,12 @@ func (s *starter) observe(ctx context.Context) observation {
 	if s.disk.State == startup.Usable || s.disk.State == startup.Unusable {
 		return o
 	}
-	o.Founding.SetAside = datadir.LastSetAside(s.Server.FS, s.Server.DataDir)
+	var err error
+	o.Founding.SetAside, err = datadir.FindSetAside(s.Server.FS, s.Server.DataDir)
+	if err != nil && s.disk.State == startup.Empty {
+		o.Disk = startup.Disk{State: startup.Unusable, Err: err}
+		return o
+	}
 	if o.Waited < minObserveInterval && (s.addsItself() || s.Entry.Discovery != nil) {
 		s.listeners.serveProbes(waitsForCluster, s.Server.Logger) // even one round may be long
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/server/handshake"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/testutil/readfault"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -362,5 +363,18 @@ func TestJoinerIsLeftBehind(t *testing.T) {
 	if err := joiner.Err(); !errors.Is(err, handshake.ErrLeftBehind) ||
 		!strings.Contains(err.Error(), "kvorum set-aside") {
 		t.Errorf("the joiner stopped with %v", err)
+	}
+}
+
+func TestReadErrorForcesNoEmptyCluster(t *testing.T) {
+	for fault := range readfault.Each() {
+		fs := vfs.NewMem()
+		s, err := Open(Config{DataDir: "data", FS: fault.On(fs), ForceNewCluster: true})
+		if err == nil {
+			t.Fatalf("%v: the member has started; Close: %v", fault.Err(), s.Close())
+		}
+		if _, err := datadir.ReadIdentity(fs, "data"); err == nil {
+			t.Errorf("%v: the directory was claimed", fault.Err())
+		}
 	}
 }

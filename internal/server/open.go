@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"time"
 
@@ -111,6 +112,15 @@ func (s *Server) claimDirectory(started bool) (have datadir.Identity, err error)
 	}
 	if s.dir, err = datadir.Open(s.cfg.FS, s.cfg.DataDir); err != nil {
 		return have, err
+	}
+	if started { // also after a read error, and then the checks of a first start were skipped
+		id, err := s.dir.Read()
+		if err == nil && !id.Complete || errors.Is(err, os.ErrNotExist) {
+			err = datadir.ErrChanged
+		}
+		if err != nil {
+			return have, fmt.Errorf("data directory %s: %w", s.cfg.DataDir, err)
+		}
 	}
 	want := datadir.Identity{Name: s.cfg.Name, Joined: s.cfg.Join != nil, LogDir: s.cfg.LogDir}
 	want.Member, want.Cluster = s.cfg.ids(s.cfg.members())

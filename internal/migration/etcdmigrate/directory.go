@@ -167,6 +167,9 @@ func (p Target) migrate() (err error) {
 	if err != nil {
 		return err
 	}
+	if id.Complete { // Reset would delete a member's data
+		return fmt.Errorf("data directory %s: %w", p.DataDir, datadir.ErrChanged)
+	}
 	dir, err := datadir.Open(p.FS, p.DataDir)
 	if err != nil {
 		return err

@@ -148,9 +148,15 @@ func (f etcdFiles) removeUnused() error {
 // HasEtcdData reports whether a data directory contains an etcd member that has started. Files that
 // cannot be read count as data; Target.Prepare reports the error.
 func HasEtcdData(fs vfs.FS, path string) bool {
+	found, err := FindEtcdData(fs, path)
+	return found || err != nil
+}
+
+// FindEtcdData is like HasEtcdData, but returns the error if the directory cannot be listed.
+func FindEtcdData(fs vfs.FS, path string) (bool, error) {
 	files := liveFiles(fs, path, "")
 	l, err := files.list()
-	return err != nil || l.hasData() && !files.isUnused(l)
+	return err == nil && l.hasData() && !files.isUnused(l), err
 }
 
 // listDir returns the sorted names in a directory, or none if it does not exist.

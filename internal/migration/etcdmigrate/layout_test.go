@@ -20,6 +20,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/testutil/readfault"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -245,6 +246,26 @@ func TestIncompleteEtcdFiles(t *testing.T) {
 		putFile(t, fs, file, nil)
 		if err := startOn(fs); (err == nil) != starts {
 			t.Errorf("%s: %v", file, err)
+		}
+	}
+}
+
+// TestReadErrorMigratesNothingTwice puts etcd's files back next to Kvorum's data.
+func TestReadErrorMigratesNothingTwice(t *testing.T) {
+	fs := smallMigrated(t)
+	must(t, startOn(fs), fs.RemoveAll(liveDatabase))
+	live := liveFiles(fs, "d", "")
+	kept := live.retained()
+	for from, to := range map[string]string{kept.snap: live.snap, kept.wal: live.wal} {
+		names, err := fs.List(from)
+		must(t, err)
+		for _, name := range names {
+			must(t, fs.Rename(path.Join(from, name), path.Join(to, name)))
+		}
+	}
+	for fault := range readfault.Each() {
+		if startOn(fault.On(fs)) == nil {
+			t.Fatalf("%v: the conflict was not reported", fault.Err())
 		}
 	}
 }

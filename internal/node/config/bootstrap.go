@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/cluster/statefulset"
@@ -23,9 +21,10 @@ import (
 func (s *builder) addEntry() error {
 	f := s.flags
 	s.Entry.Snapshot = f.Text("initial-snapshot")
+	s.Entry.HadData = s.started
 	// With --auto-join, a member that has data may find that it was removed.
 	s.Entry.AutoJoin = f.Bool("auto-join")
-	if s.started && !s.Entry.AutoJoin && !node.MayBeEmpty(vfs.Default, s.Server.DataDir) {
+	if s.started && !s.Entry.AutoJoin {
 		return nil
 	}
 	var given []string

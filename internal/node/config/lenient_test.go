@@ -83,14 +83,14 @@ func TestBootstrapSettingsOnlyMatterWithoutData(t *testing.T) {
 	}
 }
 
-func TestJoinOutlastsAReadError(t *testing.T) {
+func TestUnreadableIdentityCountsAsData(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "IDENTITY"), 0o700); err != nil { // reading it fails
 		t.Fatal(err)
 	}
 	cfg, _, err := load(t, "--join=http://h:2 --data-dir="+dir, "")
-	if err != nil || len(cfg.Entry.Join.At) != 1 {
-		t.Errorf("--join is ignored (error %v)", err)
+	if err != nil || !cfg.Entry.HadData {
+		t.Errorf("the member could bootstrap a cluster despite --join (error %v)", err)
 	}
 }
 

@@ -181,6 +181,10 @@ func (c *catalog) takeLocked(id uint64, record string) error {
 		}
 		names, err := c.files.list(c.files.clusterDir(e))
 		next = old.receive(e, len(names) > 0 || err != nil, time.Now())
+	} else if path := c.files.clusterDir(e) + ".json"; c.files.isPending(path) {
+		// Only this file records that the cluster was recovered here.
+		return fmt.Errorf("%s was unreadable at startup: check the disk, and restart the member",
+			path)
 	}
 	c.stored[id] = next
 	return c.files.save(next)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/testutil/readfault"
 )
 
 func TestPlacementSpreadsZonesMembersAndLeaders(t *testing.T) {
@@ -186,6 +187,28 @@ func TestFailureOfADatabaseIsConfined(t *testing.T) {
 	}
 	if unlessFatal(fatal, func() { cfg.Store.Fatal(failure); t.Error("Fatal returned") }) {
 		t.Error("the failure was not reported")
+	}
+}
+
+func TestReadErrorKeepsARecoveredEntry(t *testing.T) {
+	for fault := range readfault.Each() {
+		disk := files{vfs.NewMem(), "clusters"}
+		old := Entry{ID: 7, Name: "a", Phase: active, Machines: []string{"m1"}, Version: 1}
+		recovered := old
+		recovered.Version++
+		if err := disk.save(stored{Entry: &recovered, pending: true}); err != nil {
+			t.Fatal(err)
+		}
+		c := &catalog{published: func(*view) {}}
+		c.files, c.log = files{fault.On(disk.fs), disk.dir}, slog.New(slog.DiscardHandler)
+		err := c.load()
+		if err == nil {
+			err = c.takeLocked(old.ID, encode(&old))
+		}
+		if all, _, _ := disk.load(); len(all) != 1 || !all[0].pending ||
+			(err == nil) != (fault.Err() == nil) {
+			t.Errorf("%v: %v, and the disk has %+v", fault.Err(), err, all)
+		}
 	}
 }
 

@@ -125,6 +125,11 @@ func (f files) read(path string) (stored, error) {
 	return decodeEntryFile(data)
 }
 
+func (f files) isPending(path string) bool {
+	s, err := f.read(path)
+	return err == nil && s.pending
+}
+
 func decodeEntryFile(data []byte) (stored, error) {
 	var content entryFile
 	if err := json.Unmarshal(data, &content); err != nil {

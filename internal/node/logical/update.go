@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/internal/raft/quorum"
 	"github.com/kvorum/kvorum/internal/server/space"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica/group"
@@ -69,7 +70,9 @@ func governs(e *Entry, machines []*machineStatus) bool {
 			own++
 		}
 	}
-	return 2*own > len(voters) || 2*len(unlisted(e.holders(), machines)) < len(e.holders())
+	holders := e.holders()
+	listed := len(holders) - len(unlisted(holders, machines))
+	return quorum.Reached(own, len(voters), false) || quorum.Reached(listed, len(holders), false)
 }
 
 func auditedUpdate(req *clusterspb.ClusterUpdateRequest) []any {

@@ -27,6 +27,10 @@ func Copy(fs vfs.FS, from, to string) error {
 
 // CopyReadable is like Copy, but omits files that are lost, and fills unreadable pages with zeros.
 func CopyReadable(fs vfs.FS, id Identity, from, to string) error {
+	// The first attempt omits nothing, so that one transient error loses no file.
+	if err := (copier{fs: fs}).member(id, from, to); !uncached.IsLost(err) || !absent(fs, to) {
+		return err
+	}
 	return copier{fs: fs, tolerant: true}.member(id, from, to)
 }
 

@@ -192,6 +192,10 @@ func decodeIdentity(b []byte) (Identity, error) {
 	}, nil
 }
 
+// ErrChanged is returned if two reads disagree on whether a directory has a member's data.
+var ErrChanged = errors.New("it has changed or was unreadable during startup: check the disk, " +
+	"and restart the member")
+
 // Started reports whether path contains the data of a member that has completed its first start,
 // and therefore knows its cluster. An unreadable identity counts as started, so that opening the
 // directory reports the error.

@@ -131,12 +131,19 @@ func isLink(fs vfs.FS, path string) bool {
 func (d *Dir) SetAside() (paths []string, err error) {
 	const name = "kvorum-before-rollback"
 	if log := d.LogPath(); !absent(d.fs, log) {
-		paths = append(paths, unusedName(d.fs, d.fs.PathJoin(d.fs.PathDir(log), name)))
-		if err := Move(d.fs, log, paths[0]); err != nil {
+		to, err := unusedName(d.fs, d.fs.PathJoin(d.fs.PathDir(log), name))
+		if err == nil {
+			err = Move(d.fs, log, to)
+		}
+		if err != nil {
 			return nil, err
 		}
+		paths = append(paths, to)
 	}
-	home := unusedName(d.fs, d.fs.PathJoin(d.fs.PathDir(d.home), name))
+	home, err := unusedName(d.fs, d.fs.PathJoin(d.fs.PathDir(d.home), name))
+	if err != nil {
+		return nil, err
+	}
 	// Windows cannot rename a directory that contains an open file.
 	if err := d.Close(); err != nil {
 		return nil, err
@@ -150,10 +157,12 @@ func Move(fs vfs.FS, from, to string) error {
 	if err := durable.MakeDir(fs, fs.PathDir(to)); err != nil {
 		return err
 	}
-	if unused := unusedName(fs, to); unused != to {
-		if err := durable.Rename(fs, to, unused); err != nil {
-			return err
-		}
+	unused, err := unusedName(fs, to)
+	if err == nil && unused != to {
+		err = durable.Rename(fs, to, unused)
+	}
+	if err != nil {
+		return err
 	}
 	if err := durable.Rename(fs, from, to); err != nil {
 		return err
@@ -162,11 +171,13 @@ func Move(fs vfs.FS, from, to string) error {
 }
 
 // unusedName returns path, with a numeric suffix if path exists.
-func unusedName(fs vfs.FS, path string) string {
+func unusedName(fs vfs.FS, path string) (string, error) {
 	name := path
 	for n := 1; ; n++ {
-		if _, err := fs.Stat(name); err != nil {
-			return name
+		if _, err := fs.Stat(name); isAbsent(err) {
+			return name, nil
+		} else if err != nil {
+			return "", err
 		}
 		name = fmt.Sprintf("%s.%d", path, n)
 	}

@@ -69,13 +69,22 @@ func SetAside(fs vfs.FS, path, walDir string, all bool, now time.Time) (kept str
 
 // LastSetAside returns the location of the files that SetAside has moved last, or "".
 func LastSetAside(fs vfs.FS, path string) string {
-	names, _ := fs.List(fs.PathJoin(path, keptDir))
+	kept, _ := FindSetAside(fs, path)
+	return kept
+}
+
+// FindSetAside is like LastSetAside, for a caller that needs to know that there are no such files.
+func FindSetAside(fs vfs.FS, path string) (string, error) {
+	names, err := fs.List(fs.PathJoin(path, keptDir))
+	if err != nil && !isAbsent(err) {
+		return "", fmt.Errorf("failed to look for data that was set aside: %w", err)
+	}
 	for _, name := range slices.Backward(slices.Sorted(slices.Values(names))) {
 		if strings.HasPrefix(name, setAsidePrefix) {
-			return fs.PathJoin(path, keptDir, name)
+			return fs.PathJoin(path, keptDir, name), nil
 		}
 	}
-	return ""
+	return "", nil
 }
 
 // HowToEmpty returns a sentence to append to an error whose remedy is an empty data directory, or

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/testutil/readfault"
 	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
@@ -60,5 +61,30 @@ func TestSetAsideRejectsOtherDirectories(t *testing.T) {
 	createFile(t, fs, "var/log/kern.log")
 	if _, err := SetAside(fs, "var", "", true, time.Time{}); !errors.Is(err, ErrForeign) {
 		t.Errorf("got %v, want ErrForeign", err)
+	}
+}
+
+func TestReadErrorOverwritesNothing(t *testing.T) {
+	for fault := range readfault.Each() {
+		fs := vfs.NewMem()
+		createFile(t, fs, "d/from")
+		createFile(t, fs, "d/to")
+		err := Move(fault.On(fs), "d/from", "d/to")
+		if names, _ := fs.List("d"); len(names) != 2 || fault.Err() == nil && err != nil {
+			t.Errorf("%v: %v, and the files are %q", fault.Err(), err, names)
+		}
+	}
+}
+
+func TestReadErrorOmitsNothingFromACopy(t *testing.T) {
+	for fault := range readfault.Each() {
+		fs := vfs.NewMem()
+		createFile(t, fs, "data/log/a")
+		createFile(t, fs, "data/state/b")
+		err := CopyReadable(fault.On(fs), Identity{Complete: true}, "data", "copy")
+		if err == nil && (absent(fs, "copy/log/a") || absent(fs, "copy/state/b")) ||
+			fault.Err() == nil && err != nil {
+			t.Errorf("%v: %v, and the files are\n%s", fault.Err(), err, fs)
+		}
 	}
 }
