@@ -1,9 +1,13 @@
 package main
 
 import (
+	"errors"
 	"flag"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
 	"testing"
 )
 
@@ -25,6 +29,30 @@ func TestPublishedResults(t *testing.T) {
 		}
 		for _, s := range r.sections() {
 			checkSection(t, filepath.Join("..", s.path), s.marks, s.text)
+		}
+	}
+}
+
+// TestMissedRowsHaveReasons matches the search's misses against the first column of the reasons.
+func TestMissedRowsHaveReasons(t *testing.T) {
+	r, err := readResults("..", searchFile)
+	page, pageErr := os.ReadFile("RESULTS.md")
+	if err := errors.Join(err, pageErr); err != nil {
+		t.Fatal(err)
+	}
+	_, reasons, _ := strings.Cut(string(page), "### Why these rows are slower")
+	firstColumn := regexp.MustCompile(`(?m)^\|[^|]*`).FindAllString(reasons, -1)
+	patterns := strings.Split(strings.Join(firstColumn, ""), "`")
+	for _, l := range r.Lines {
+		if met, checked := l.check(); met || !checked || l.Part != "search" {
+			continue
+		}
+		row := strings.Split(l.Condition, "`")[1]
+		if !slices.ContainsFunc(patterns, func(pattern string) bool {
+			matches, _ := filepath.Match(pattern, row)
+			return matches
+		}) {
+			t.Errorf("RESULTS.md does not explain why %s misses its target", row)
 		}
 	}
 }

@@ -30,11 +30,13 @@ var featured = []struct {
 	{apiAllTitle, apiStartupMetric(apiPods), true},
 	{cellKey{wideRTT, 0, opPut, placeEach, 1000}.String(), p50Metric, true},
 	{"puts, 1000 clients", rateMetric, true},
-	{compactionsTitle, p99Metric, true},
-	{compactionsTitle, mixCPUMetric, false},
+	{compactionsTitle, p50Metric, true},
+	{compactionsTitle, p99Metric, false},
+	{compactionsTitle, mixCPUMetric, true},
 	{"three members, 1.2 GB of 12 KB pods", "list all pods with RangeStream, s", true},
 	{objectsFootprint.title, anonMetric, true},
 	{lightFootprint.title, anonMetric, true},
+	{"puts, 1 client at the leader", peakMetric, true},
 }
 
 // lines returns a cell's metrics with their targets.
