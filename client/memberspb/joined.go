@@ -6,7 +6,7 @@ package memberspb
 const (
 	// UserAgentFailover is the user agent prefix of a client that has several endpoints. A member
 	// that has not joined rejects such a client's requests with Unavailable and NotJoinedMessage,
-	// without executing them.
+	// without executing them. So does a member that has long been without a leader.
 	UserAgentFailover = "kvorum-client/failover"
 	// UserAgentDirect is the user agent prefix of a client that has one endpoint. Even a member
 	// that has not joined serves such a client.

@@ -24,6 +24,7 @@ import (
 	"github.com/kvorum/kvorum/internal/api/rest"
 	"github.com/kvorum/kvorum/internal/node/logical"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
@@ -183,6 +184,10 @@ func (d *servers) newGRPCServer(
 		Observer: d.metrics, Count: d.metrics.Count, Credentials: portmux.Credentials(),
 		Logger: d.log, StrictHealth: cfg.GRPC.StrictHealth,
 		Admission: member.Admission, Joined: d.guards.join.Joined, Outage: member.Integrity.Outage,
+		CutOff: func() bool {
+			return !member.Local.HasLeader() &&
+				d.diagnostics.LeaderlessFor() > local.LeaderlessElections*member.Local.ElectionTimeout()
+		},
 	})
 }
 

@@ -56,7 +56,7 @@ func (o Options) begin(
 	shared := &inlineMethod{member: m, options: o, method: method, lane: lane}
 	return func(ctx context.Context, md metadata.MD, message []byte) grpcserver.Call {
 		header := func(key string) []string { return md[key] } // all keys are in lower case
-		if len(header(rpctypes.MetadataRequireLeaderKey)) > 0 &&
+		if o.isCutOff() || len(header(rpctypes.MetadataRequireLeaderKey)) > 0 &&
 			(!m.Local.HasLeader() || method == pb.Lease_LeaseKeepAlive_FullMethodName) {
 			// the regular handler cancels a require-leader stream when the leader is lost
 			return nil

@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"context"
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -50,4 +51,23 @@ func admitBeforeJoin(method string, md metadata.MD, message []byte) error {
 		return ErrNotJoined
 	}
 	return grpcserver.ErrRedirect
+}
+
+func (o Options) isCutOff() bool { return o.CutOff != nil && o.CutOff() }
+
+// shouldFailOver reports whether a request would wait for a leader, and comes from a client that
+// has other members to try. Each command starts with its first endpoint, so no retry would help.
+func shouldFailOver(ctx context.Context, method string, req any) bool {
+	md, _ := metadata.FromIncomingContext(ctx)
+	if len(md.Get(memberspb.LastResortKey))+len(md.Get(memberspb.LocalLoginKey)) > 0 ||
+		!strings.HasPrefix(strings.Join(md.Get("user-agent"), " "), memberspb.UserAgentFailover) {
+		return false
+	}
+	if read, ok := req.(interface{ GetSerializable() bool }); ok {
+		return !read.GetSerializable()
+	}
+	if strings.HasPrefix(method, "/kvorum.") {
+		return !strings.HasSuffix(method, "/List")
+	}
+	return method != pb.Watch_Watch_FullMethodName && !ServedBeforeJoin(method, req)
 }

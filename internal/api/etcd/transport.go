@@ -39,6 +39,9 @@ type Options struct {
 	Joined <-chan struct{}
 	// Outage redirects clients again later. See grpcserver.Gate.
 	Outage func() <-chan struct{}
+	// CutOff, if set, reports whether the member has had no leader for longer than a failover
+	// takes.
+	CutOff func() bool
 	// StrictHealth answers the health checks of etcd's clients as etcd does.
 	StrictHealth bool
 	// Unary and Stream are the interceptors, outermost first.
@@ -79,18 +82,24 @@ func (o Options) withDefaults(m *Member) Options {
 	}
 	o.Unary = append(o.Unary,
 		func(
-			ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
+			ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
 		) (any, error) {
 			if err := requireLeader(ctx, m); err != nil {
 				return nil, err
+			}
+			if o.isCutOff() && shouldFailOver(ctx, info.FullMethod, req) {
+				return nil, ErrNotJoined
 			}
 			return handle(ctx, req)
 		}, callerOfCall)
 	o.Stream = append(slices.Clone(o.Stream),
 		func(
-			srv any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler,
+			srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler,
 		) error {
-			return withLeader(srv, stream, handle, m)
+			if o.isCutOff() && shouldFailOver(s.Context(), info.FullMethod, nil) {
+				return ErrNotJoined
+			}
+			return withLeader(srv, s, handle, m)
 		}, callerOfStream)
 	return o
 }

@@ -35,20 +35,20 @@ func (l *Member) LeaderAndTerm() (group.MemberID, group.Term, <-chan struct{}) {
 	return now.Leader, now.Term, changed
 }
 
-// leaderlessElections is the number of election timeouts without a leader after which streams that
+// LeaderlessElections is the number of election timeouts without a leader after which streams that
 // require a leader are closed.
-const leaderlessElections = 3
+const LeaderlessElections = 3
 
-// AwaitLeaderless returns nil once this member has had no leader for leaderlessElections election
+// AwaitLeaderless returns nil once this member has had no leader for LeaderlessElections election
 // timeouts. If ctx is done first, it returns the cause.
 func (l *Member) AwaitLeaderless(ctx context.Context) error {
-	timer := time.NewTimer(leaderlessElections * l.ElectionTimeout())
+	timer := time.NewTimer(LeaderlessElections * l.ElectionTimeout())
 	defer timer.Stop()
 	for hasLeader := true; ; {
 		leader, changed := l.LeaderChanged()
 		// Measure from the loss of the leader; failed elections do not reset the timer.
 		if leader == 0 && hasLeader {
-			timer.Reset(leaderlessElections * l.ElectionTimeout())
+			timer.Reset(LeaderlessElections * l.ElectionTimeout())
 		}
 		hasLeader = leader != 0
 		expired := timer.C

@@ -246,6 +246,16 @@ func (n *Recorder) runLeaderWatch(m Member) {
 	}
 }
 
+// LeaderlessFor returns the time since the member has lost its leader, or 0.
+func (n *Recorder) LeaderlessFor() time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.leaderless.IsZero() {
+		return 0
+	}
+	return time.Since(n.leaderless)
+}
+
 // observeLeader records the current leader (0 for none) and term.
 func (n *Recorder) observeLeader(leader group.MemberID, term group.Term) {
 	now := time.Now()
