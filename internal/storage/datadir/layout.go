@@ -58,17 +58,19 @@ func (d *Dir) Nested() bool { return d.home != d.path }
 // A part is the Raft log or the database, with its path in each layout.
 type part struct {
 	flat, nested string
-	exists       func(path string) bool
+	check        func(path string) (exists bool, err error)
+}
+
+func (p part) exists(path string) bool {
+	exists, err := p.check(path)
+	return exists && err == nil
 }
 
 func (d *Dir) logPart() part {
 	return part{
 		flat:   d.fs.PathJoin(d.path, logDir),
 		nested: d.fs.PathJoin(WALDir(d.fs, d.path, ""), logDir),
-		exists: func(path string) bool {
-			exists, err := raftlog.Exists(d.fs, path)
-			return exists && err == nil
-		},
+		check:  func(path string) (bool, error) { return raftlog.Exists(d.fs, path) },
 	}
 }
 
@@ -76,9 +78,8 @@ func (d *Dir) statePart() part {
 	return part{
 		flat:   d.fs.PathJoin(d.path, stateDir),
 		nested: d.fs.PathJoin(nestedHome(d.fs, d.path), stateDir),
-		exists: func(path string) bool {
-			_, err := d.fs.Stat(d.fs.PathJoin(path, stateMarker))
-			return err == nil
+		check: func(path string) (bool, error) {
+			return durable.Exists(d.fs, d.fs.PathJoin(path, stateMarker))
 		},
 	}
 }
@@ -91,8 +92,14 @@ func (d *Dir) find(p part) string {
 	if d.Nested() {
 		usual, other = other, usual
 	}
-	if d.mixed && !p.exists(usual) && p.exists(other) {
-		return other
+	if !d.mixed {
+		return usual
+	}
+	// An unreadable part counts as present, so that opening it reports the error.
+	for _, path := range []string{usual, other} {
+		if exists, err := p.check(path); exists || errors.Is(err, syscall.EIO) {
+			return path
+		}
 	}
 	return usual
 }

@@ -102,10 +102,14 @@ func (d *Dir) moveContents(id Identity, home string) (outside []string, err erro
 // its path under member/ (nested). It returns false if the directory is a symbolic link or a mount
 // point, and so cannot be moved.
 func (d *Dir) movePart(p part) (moved bool, err error) {
-	switch {
+	inFlat, flatErr := p.check(p.flat)
+	inNested, nestedErr := p.check(p.nested)
+	switch err := errors.Join(flatErr, nestedErr); {
 	case absent(d.fs, p.flat):
 		return true, nil
-	case !p.exists(p.flat) && p.exists(p.nested):
+	case errors.Is(err, syscall.EIO):
+		return false, err
+	case !inFlat && inNested:
 		return true, nil // an older release recreated the directory after it had moved
 	case isLink(d.fs, p.flat):
 		return false, nil

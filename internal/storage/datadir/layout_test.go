@@ -1,0 +1,34 @@
+package datadir
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/testutil/readfault"
+	"github.com/kvorum/kvorum/internal/util/durable"
+)
+
+func TestReadErrorDoesNotSelectAStaleDatabase(t *testing.T) {
+	for fault := range readfault.Each() {
+		fs := vfs.NewMem()
+		d := flat(fault.On(fs), "data")
+		d.mixed = true
+		p := d.statePart()
+		for _, dir := range []string{p.flat, p.nested} {
+			if err := errors.Join(durable.MakeDir(fs, dir),
+				durable.Replace(fs, fs.PathJoin(dir, stateMarker),
+					strings.NewReader(""))); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if found := d.find(p); found != p.flat {
+			t.Errorf("%v: found %s", fault.Err(), found)
+		}
+		if moved, err := d.movePart(p); moved != absent(fs, p.flat) && err == nil {
+			t.Errorf("%v: moved is %t", fault.Err(), moved)
+		}
+	}
+}
