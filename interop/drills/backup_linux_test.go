@@ -329,11 +329,15 @@ func machineImages(d *drill) {
 	for _, revert := range reverts {
 		revert()
 	}
-	for _, m := range d.Members { // the oldest images have a quorum before the newest one boots
+	// The oldest images have a quorum before the newest one boots. If a fault delayed that one
+	// further, the procedure would be that of history-conflict.
+	release := d.holdFaults()
+	for _, m := range d.Members {
 		d.boot(m)
 		retry.For(d.Ctx, bootInterval)
 	}
-	if d.awaitWritable(); d.voters == 2 {
+	d.awaitWritable()
+	if release(); d.voters == 2 {
 		d.awaitCommand(d.at(d.root, "witness", "replace", d.path("witness"))...)
 	}
 	if d.has(archive) {

@@ -12,8 +12,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/interop/harness"
@@ -69,7 +71,8 @@ func salvage(d *drill) {
 	d.lose(d.Others(survivor)...)
 	d.stop(survivor)
 	release()
-	files := filepath.Join(survivor.Dir, oneOf("log/[0-9]*", "state/db-*/*.sst"))
+	files := oneOf(datadir.LogPath(vfs.Default, survivor.Dir)+"/[0-9]*",
+		datadir.StatePath(vfs.Default, survivor.Dir)+"/db-*/*.sst")
 	d.transcript.Println("damaging", files)
 	if d.corrupt(files); oneOf(false, true) {
 		paths, _ := filepath.Glob(files)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/interop/harness"
@@ -60,6 +61,14 @@ func shrinkTenants(d *drill) {
 		}
 	}
 	setLink(simos.Link{Cut: true})
+	// After a failover, the cut can separate a machine from the root's leader. It then learns of no
+	// move until the operator repairs the link.
+	began := time.Now()
+	defer time.AfterFunc(time.Minute, func() {
+		if d.disturbedSince(began) {
+			setLink(simos.Link{})
+		}
+	}).Stop()
 	for _, s := range d.tenants() {
 		d.move(s, target)
 	}
