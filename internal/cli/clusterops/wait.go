@@ -139,12 +139,14 @@ func describeMove(c *clusterspb.LogicalCluster) string {
 func (w Waiter) Drain(ctx context.Context, machine string) error {
 	waited := false
 	var stuck time.Time // since when; one late report of a machine proves nothing
-	return w.poll(ctx, "", func(resp *clusterspb.ClusterListResponse) (string, error) {
+	var last []*clusterspb.LogicalCluster
+	err := w.poll(ctx, "", func(resp *clusterspb.ClusterListResponse) (string, error) {
 		for _, m := range resp.Machines {
 			if m.Name == machine && !m.Drained && waited {
 				return "", errors.New("another command has undone the drain")
 			}
 		}
+		last = slices.Clone(resp.Clusters)
 		left := slices.DeleteFunc(resp.Clusters, func(c *clusterspb.LogicalCluster) bool {
 			if isDeleted(c) {
 				return !c.Evacuating
@@ -160,11 +162,7 @@ func (w Waiter) Drain(ctx context.Context, machine string) error {
 		} else if stuck.IsZero() {
 			stuck = time.Now()
 		} else if time.Since(stuck) > w.Timeout {
-			first := left[0]
 			if left = slices.DeleteFunc(left, isDeleted); len(left) == 0 {
-				fmt.Fprintf(w.Out, "warning: the data of deleted logical cluster %s has not "+
-					"been moved yet: see \"kvorum cluster status %s\"\n", first.Settings.Name,
-					id(first.Id))
 				return "", nil
 			}
 			return "", fmt.Errorf("%w; the drain then continues in the background",
@@ -173,6 +171,14 @@ func (w Waiter) Drain(ctx context.Context, machine string) error {
 		return fmt.Sprintf("%s left; %s: %s", textutil.Pluralize(len(left), "logical cluster"),
 			left[0].Settings.Name, describeMove(left[0])), nil
 	})
+	for _, c := range last {
+		if err == nil && isDeleted(c) &&
+			(c.Evacuating || slices.Contains(c.Machines, machine)) {
+			fmt.Fprintf(w.Out, "warning: the data of deleted logical cluster %s has not been "+
+				"moved yet: see \"kvorum cluster status %s\"\n", c.Settings.Name, id(c.Id))
+		}
+	}
+	return err
 }
 
 // poll lists the named cluster, or all, until check returns an error or no progress to show.

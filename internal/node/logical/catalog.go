@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// drainedRecord is the ID of the catalog's record that holds the drained machines, as a JSON
-	// array. machinesRecord holds machineRecords. Records with higher IDs are entries.
+	// drainedRecord is the ID of the catalog's record that holds the drainList, and
+	// machinesRecord holds machineRecords. Records with higher IDs are entries.
 	drainedRecord, machinesRecord = 0, 1
 	// catalogInterval is the delay before work on the catalog is repeated.
 	catalogInterval = time.Second
@@ -43,8 +43,9 @@ type catalog struct {
 	// seen holds the records that have been processed, and recorded their entries.
 	seen     map[uint64]string
 	recorded map[uint64]*Entry
-	drained  []string
 	machines machineRecords
+	// drains is the catalog's list, and ownDrains the newest one that this machine has seen.
+	drains, ownDrains drainList
 	// problems maps a cluster's ID to the error that keeps its entry from being read or saved.
 	problems sync.Map
 	// contested has the IDs of the newer entries that a merge may give up. Each value is the
@@ -64,6 +65,9 @@ func (c *catalog) load() error {
 		c.log.Error("the entry of a logical cluster is corrupt; waiting for the catalog's copy",
 			"error", err)
 		c.problems.Store(id, err)
+	}
+	if err := c.files.loadDrains(&c.ownDrains); err != nil {
+		c.log.Warn("failed to read the drained machines; using the catalog's", "error", err)
 	}
 	c.publishLocked()
 	return err
@@ -87,8 +91,8 @@ func (c *catalog) publishLocked() {
 	for id, s := range c.stored {
 		entries[id] = s.Entry
 	}
-	v := newView(entries, c.drained)
-	v.removed = c.machines.removed()
+	v := newView(entries, c.drains.Machines)
+	v.removed, v.ownDrains = c.machines.removed(), c.ownDrains.Version
 	c.latest.Store(v)
 	c.published(v)
 }
@@ -153,8 +157,12 @@ func (c *catalog) changedLocked(records map[uint64]string) []uint64 {
 // full disk does not keep an operator from moving clusters away.
 func (c *catalog) takeLocked(id uint64, record string) error {
 	if id == drainedRecord {
-		c.drained = nil // the current view refers to the old array
-		return json.Unmarshal([]byte(record), &c.drained)
+		err := c.drains.decode([]byte(record))
+		if err != nil || c.drains.Version < c.ownDrains.Version &&
+			!slices.Equal(c.drains.Machines, c.ownDrains.Machines) {
+			return err
+		}
+		return c.keepDrainsLocked()
 	}
 	if id == machinesRecord {
 		c.machines = nil
@@ -181,10 +189,10 @@ func (c *catalog) takeLocked(id uint64, record string) error {
 		}
 		names, err := c.files.list(c.files.clusterDir(e))
 		next = old.receive(e, len(names) > 0 || err != nil, time.Now())
-	} else if path := c.files.clusterDir(e) + ".json"; c.files.isPending(path) {
+	} else if path := c.files.clusterDir(e) + ".json"; c.files.mayBePending(path) {
 		// Only this file records that the cluster was recovered here.
-		return fmt.Errorf("%s was unreadable at startup: check the disk, and restart the member",
-			path)
+		return fmt.Errorf("%s was unreadable at startup: check the disk, delete the file if it "+
+			"remains unreadable, and restart the member", path)
 	}
 	c.stored[id] = next
 	return c.files.save(next)

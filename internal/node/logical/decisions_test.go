@@ -205,8 +205,8 @@ func TestReadErrorKeepsARecoveredEntry(t *testing.T) {
 		if err == nil {
 			err = c.takeLocked(old.ID, encode(&old))
 		}
-		if all, _, _ := disk.load(); len(all) != 1 || !all[0].pending ||
-			(err == nil) != (fault.Err() == nil) {
+		affected := fault.Err() != nil && !strings.Contains(fault.Err().Error(), disk.drainsPath())
+		if all, _, _ := disk.load(); len(all) != 1 || !all[0].pending || (err != nil) != affected {
 			t.Errorf("%v: %v, and the disk has %+v", fault.Err(), err, all)
 		}
 	}

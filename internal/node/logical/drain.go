@@ -1,18 +1,86 @@
 package logical
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/internal/raft/quorum"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // A machine is emptied at an operator's request, which the catalog records, or because its pod is
 // being scaled down. That is not recorded, so a later pod with the same name receives clusters.
+
+// drainList is the content of drainedRecord. Below machinesLevel, that is only the array.
+type drainList struct {
+	Version  uint64   `json:"version"`
+	Machines []string `json:"machines"`
+}
+
+func (d *drainList) decode(data []byte) error {
+	if *d = (drainList{}); bytes.HasPrefix(data, []byte("[")) {
+		return json.Unmarshal(data, &d.Machines)
+	}
+	return json.Unmarshal(data, d)
+}
+
+func (c *catalog) drainRecord(d drainList) any {
+	if c.roster.root().Local.FeatureLevel() < machinesLevel {
+		return d.Machines
+	}
+	return d
+}
+
+func (c *catalog) hasNewerDrains() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.ownDrains.Version > c.drains.Version
+}
+
+// keepDrainsLocked replaces the machine's copy of the list with the catalog's.
+func (c *catalog) keepDrainsLocked() error {
+	c.ownDrains = c.drains
+	return c.files.saveJSON(c.files.drainsPath(), c.drains)
+}
+
+// restoreDrains writes this machine's newer list to a restored catalog. A list that most machines
+// lack comes from another root, and is dropped.
+func (c *catalog) restoreDrains(ctx context.Context) error {
+	if !c.hasNewerDrains() {
+		return nil
+	}
+	return c.changeRecord(ctx, func(*view) (uint64, any, error) {
+		machines := c.roster.survey(ctx, statusQuery{}, nil)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		var informed, unknown int
+		for _, s := range machines {
+			if s.Drains >= c.ownDrains.Version {
+				informed++
+			} else if s.err != nil {
+				unknown++
+			}
+		}
+		switch {
+		case c.ownDrains.Version <= c.drains.Version: // the root was only catching up
+		case quorum.Reached(informed, len(machines), false):
+			return drainedRecord, c.drainRecord(c.ownDrains), nil
+		case !quorum.Reached(informed+unknown, len(machines), false):
+			c.log.Warn("keeping the catalog's drained machines; repeat any drain that is still "+
+				"needed",
+				"catalog", c.drains.Machines, "local", c.ownDrains.Machines)
+			defer c.publishLocked()
+			return 0, nil, c.keepDrainsLocked()
+		}
+		return 0, nil, nil
+	})
+}
 
 // Drain implements clusterspb.ClustersServer.
 func (s *service) Drain(
@@ -23,10 +91,17 @@ func (s *service) Drain(
 		return nil, err
 	}
 	defer end(&err)
+	if err := s.catalog.restoreDrains(ctx); err != nil {
+		return nil, err
+	}
 	err = s.catalog.changeRecord(ctx, func(v *view) (uint64, any, error) {
 		machines := s.roster.survey(ctx, statusQuery{All: true, Capacity: true}, nil)
 		drained, err := planDrain(v, machines, req)
-		return drainedRecord, drained, err
+		version := v.ownDrains
+		for _, m := range machines { // a list that is still undecided must not undo this request
+			version = max(version, m.Drains)
+		}
+		return drainedRecord, s.catalog.drainRecord(drainList{version + 1, drained}), err
 	})
 	return &clusterspb.ClusterDrainResponse{}, err
 }

@@ -33,7 +33,8 @@ const (
 	// settingsLevel is the feature level of the fields of Entry that release 0.3.0 would drop, and
 	// of the automatic changes that it would not follow.
 	settingsLevel = 3
-	// machinesLevel is the feature level of machinesRecord, Entry.Awaited and Entry.Ancestry.
+	// machinesLevel is the feature level of machinesRecord, drainList, Entry.Awaited and
+	// Entry.Ancestry.
 	machinesLevel = 4
 
 	maxSelectors     = 16 // of each kind
@@ -325,6 +326,8 @@ type view struct {
 	// drained lists the machines that are excluded from placement, and removed those that
 	// machinesRecord shows as removed. Any other machine is expected, even if the root lacks it.
 	drained, removed []string
+	// ownDrains is the version of catalog.ownDrains.
+	ownDrains uint64
 }
 
 func newView(entries map[uint64]*Entry, drained []string) *view {

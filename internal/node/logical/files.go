@@ -1,6 +1,7 @@
 package logical
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -26,6 +27,7 @@ import (
 //
 //	NAME-ID.json   the entry
 //	NAME-ID/N/     data directories, numbered from 1; the highest is in use
+//	DRAINED        the machine's copy of the drainList
 //	FORMER_NAME    the machine's former name, until the entries have the new one
 //	UNCONFIRMED    see datadir.UnconfirmedFile
 //	.tmp/          uploads, and directories that are being deleted
@@ -113,21 +115,38 @@ func (f files) load() (all []stored, unreadable map[uint64]error, err error) {
 }
 
 func (f files) read(path string) (stored, error) {
-	file, err := f.fs.Open(path)
-	if err != nil {
-		return stored{}, err
-	}
-	defer file.Close()
-	data, err := io.ReadAll(io.LimitReader(file, maxEntryFileBytes))
+	data, err := f.readFile(path)
 	if err != nil {
 		return stored{}, err
 	}
 	return decodeEntryFile(data)
 }
 
-func (f files) isPending(path string) bool {
-	s, err := f.read(path)
-	return err == nil && s.pending
+func (f files) readFile(path string) ([]byte, error) {
+	file, err := f.fs.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	return io.ReadAll(io.LimitReader(file, maxEntryFileBytes))
+}
+
+// mayBePending reports whether a file has a pending entry, or may have one after a read error has
+// passed.
+func (f files) mayBePending(path string) bool {
+	data, err := f.readFile(path)
+	s, corrupt := decodeEntryFile(data)
+	return errors.Is(err, syscall.EIO) || corrupt == nil && s.pending
+}
+
+func (f files) drainsPath() string { return f.fs.PathJoin(f.dir, "DRAINED") }
+
+func (f files) loadDrains(into *drainList) error {
+	data, err := f.readFile(f.drainsPath())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return cmp.Or(err, into.decode(data))
 }
 
 func decodeEntryFile(data []byte) (stored, error) {
@@ -143,20 +162,23 @@ func decodeEntryFile(data []byte) (stored, error) {
 }
 
 // save durably replaces the file of an entry.
-func (f files) save(s stored) (err error) {
-	entry, path := []byte(encode(s.Entry)), f.clusterDir(s.Entry)+".json"
-	if _, missing := f.fs.Stat(path); missing != nil { // only for the first save
-		err = durable.MakeDir(f.fs, f.dir)
-	}
-	if err == nil {
-		err = durable.Replace(f.fs, path, strings.NewReader(encode(entryFile{
-			entry, crc32.ChecksumIEEE(entry), s.erase, s.keepUntil, s.pending, s.recoveredBy,
-		})))
-	}
-	if err != nil {
+func (f files) save(s stored) error {
+	entry := []byte(encode(s.Entry))
+	if err := f.saveJSON(f.clusterDir(s.Entry)+".json", entryFile{
+		entry, crc32.ChecksumIEEE(entry), s.erase, s.keepUntil, s.pending, s.recoveredBy,
+	}); err != nil {
 		return fmt.Errorf("failed to save the entry of logical cluster %s: %w", s.Name, err)
 	}
 	return nil
+}
+
+func (f files) saveJSON(path string, content any) error {
+	if _, missing := f.fs.Stat(path); missing != nil { // only for the first save
+		if err := durable.MakeDir(f.fs, f.dir); err != nil {
+			return err
+		}
+	}
+	return durable.Replace(f.fs, path, strings.NewReader(encode(content)))
 }
 
 func (f files) clusterDir(e *Entry) string { return f.fs.PathJoin(f.dir, e.dirName()) }

@@ -149,6 +149,9 @@ func (m *Machine) runCatalog() {
 		if time.Since(chores) >= catalogInterval {
 			err := m.catalog.restoreEntries(m.ctx, ahead)
 			if err == nil {
+				err = m.catalog.restoreDrains(m.ctx)
+			}
+			if err == nil {
 				err = m.renamer.follow(m.ctx)
 			}
 			if root.Local.Leadership().Role != replica.Leader {
@@ -164,7 +167,7 @@ func (m *Machine) runCatalog() {
 			chores = time.Now()
 		}
 		var again <-chan time.Time
-		if len(m.catalog.view().entries) > 0 {
+		if len(m.catalog.view().entries) > 0 || m.catalog.hasNewerDrains() {
 			again = time.After(catalogInterval)
 		}
 		select {

@@ -2,8 +2,9 @@ package logical
 
 import (
 	"context"
-	"io"
+	"errors"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 
@@ -88,9 +89,7 @@ func (f files) formerNamePath() string { return f.fs.PathJoin(f.dir, "FORMER_NAM
 // because the root's member overwrites its own record when it opens.
 func (r *renamer) load(dataDir string) error {
 	fs, path := r.files.fs, r.files.formerNamePath()
-	if file, err := fs.Open(path); err == nil {
-		defer file.Close()
-		name, err := io.ReadAll(io.LimitReader(file, maxEntryFileBytes))
+	if name, err := r.files.readFile(path); !errors.Is(err, os.ErrNotExist) {
 		r.formerName = string(name)
 		return err
 	}

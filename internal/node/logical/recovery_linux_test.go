@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -226,4 +227,47 @@ func TestRestoreWithAMachineDown(t *testing.T) {
 	if c := f.await("a", clusterspb.StateHealthy); len(c.Members) != 3 {
 		t.Errorf("the members are %v", c.Members)
 	}
+}
+
+func TestDrainsOutlastARestoreOfTheRoot(t *testing.T) {
+	f := startFleet(t, 3)
+	f.awaitLevel()
+	drain := func(machine string, undo bool) {
+		f.with(clientPort, func(ctx context.Context, root *client.Client) error {
+			_, err := root.ClusterDrain(ctx,
+				&clusterspb.ClusterDrainRequest{Machine: machine, Undo: undo})
+			return err
+		})
+	}
+	file := func(i int) string {
+		return filepath.Join(f.dataDir(i), datadir.ClustersDir, "DRAINED")
+	}
+	expect := func(drained string) {
+		for _, i := range f.running() {
+			f.with(clientPort, func(ctx context.Context, root *client.Client) error {
+				list, err := root.ClusterList(ctx, new(clusterspb.ClusterListRequest))
+				saved, _ := os.ReadFile(file(i)) // an empty one does not match
+				for _, m := range list.GetMachines() {
+					if want := m.Name == drained; m.Drained != want ||
+						bytes.Contains(saved, []byte(m.Name)) != want {
+						return fmt.Errorf("m%d lists %v, and has saved %s", i, m, saved)
+					}
+				}
+				return err
+			}, i)
+		}
+	}
+	drain("m1", false)
+	f.stopAll()
+	f.saveRoot("-backup")
+	f.startAll()
+	drain("m1", true)
+	drain("m2", false)
+	expect("m2")
+	f.stopAll()
+	f.replaceRoot("-backup")
+	// Meanwhile, m3 has been in another root.
+	f.must(os.WriteFile(file(3), []byte(`{"version":99,"machines":["m1","m2"]}`), 0o600))
+	f.startAll()
+	expect("m2")
 }

@@ -52,6 +52,8 @@ type machineStatus struct {
 	ForbidsOpen bool `json:",omitempty"`
 	// Leaving is set while a scale-down removes the machine. The receiver may set it too.
 	Leaving bool `json:",omitempty"`
+	// Drains is the version of the machine's own drainList.
+	Drains uint64 `json:",omitempty"`
 	// ReservedQuota is the machine's default quota if it has Config.ReserveQuotas, or else 0.
 	ReservedQuota int64 `json:",omitempty"`
 	// Capacity is nil unless it was requested from release 0.4.0 or later.
@@ -122,7 +124,7 @@ func (h *hosted) serveStatus(q statusQuery) any {
 	s := machineStatus{Zone: h.cfg.Zone, Now: time.Now(), Clusters: map[uint64]clusterStatus{}}
 	s.Archives, s.ForbidsOpen = h.cfg.Root.Archive != nil, h.cfg.ForbidOpen
 	s.Leaving, s.ReservedQuota = h.roster.isLeaving(h.name), h.reservedQuota()
-	if q.Capacity {
+	if s.Drains = h.catalog.view().ownDrains; q.Capacity {
 		s.Capacity, s.GrowthBytes = h.capacity()
 	}
 	if q.Port != 0 {

@@ -59,8 +59,8 @@ func Entries(records map[uint64]string, more ...*Entry) ([]*Entry, error) {
 // not data, so a restore takes the latest one.
 func Drains(records map[uint64]string) map[uint64]string {
 	drains := make(map[uint64]string)
-	if record, found := records[drainedRecord]; found {
-		drains[drainedRecord] = record
+	if d := new(drainList); d.decode([]byte(records[drainedRecord])) == nil {
+		drains[drainedRecord] = encode(d.Machines) // the backup may predate machinesLevel
 	}
 	return drains
 }

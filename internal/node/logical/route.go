@@ -101,7 +101,7 @@ func (r *router) lacksEntries(v *view) (lacks bool) {
 		return false
 	}
 	r.catalog.problems.Range(func(id, _ any) bool {
-		lacks = v.entries[id.(uint64)] == nil
+		lacks = id.(uint64) > machinesRecord && v.entries[id.(uint64)] == nil
 		return !lacks
 	})
 	return lacks
