@@ -71,8 +71,10 @@ func salvage(d *drill) {
 	d.lose(d.Others(survivor)...)
 	d.stop(survivor)
 	release()
-	files := oneOf(datadir.LogPath(vfs.Default, survivor.Dir)+"/[0-9]*",
-		datadir.StatePath(vfs.Default, survivor.Dir)+"/db-*/*.sst")
+	files := datadir.LogPath(vfs.Default, survivor.Dir) + "/[0-9]*"
+	if !d.has(migrated) { // otherwise the log lacks etcd's writes
+		files = oneOf(files, datadir.StatePath(vfs.Default, survivor.Dir)+"/db-*/*.sst")
+	}
 	d.transcript.Println("damaging", files)
 	if d.corrupt(files); oneOf(false, true) {
 		paths, _ := filepath.Glob(files)

@@ -235,3 +235,49 @@ func churnTenants(d *drill) {
 		d.move(s, d.Members[d.learners:]...)
 	}
 }
+
+// restoreOlderSnapshot restores a snapshot from before one tenant was restored in place, and
+// another was created.
+func restoreOlderSnapshot(d *drill) {
+	d.install()
+	shop, backup := d.tenants()[0], d.path("backup")
+	d.admin("snapshot", "save", "--all", backup)
+	d.awaitArchive()
+	point := fmt.Sprint("--rev=", d.put(shop, "after-backup", ""))
+	d.awaitArchive()
+	release := d.holdFaults() // a repeated restore would raise the revision again
+	d.admin("cluster", "restore", shop.name, point)
+	release()
+	d.put(shop, "after-restore", "")
+	create := []string{"cluster", "create", "late", "--port=" + harness.Port(d.T)}
+	if d.has(secured) {
+		create = append(create, "--client-name=late")
+	}
+	d.admin(create...)
+	d.awaitHealthy()
+	d.awaitCommand("archive", "status", d.path("archive"), "--all")
+	d.awaitArchive()
+	d.vacate()
+	command := []string{"snapshot", "restore", backup, "--fence", "--archive=" + d.path("archive")}
+	d.restoreByMistake(append(command, bumpRevision, "--dry-run")...)
+	d.restoreAll(append(command, "--bump-revision=3000000000")...)
+	d.awaitHealthy()
+	d.admin(append(create, "--from-archive=late")...)
+	d.admin("cluster", "delete", "late")
+}
+
+// recoverOldDisk recovers the last machine from a disk that is older than the archive.
+func recoverOldDisk(d *drill) {
+	d.install()
+	m := d.Members[d.voters-1]
+	d.stopForMaintenance(m)
+	revert := d.saveImage(disk(m))
+	d.start(m)
+	d.writeToAll()
+	d.awaitArchive()
+	d.lose(d.Members...)
+	revert()
+	d.recoverOn(m, "--yes")
+	d.start(m)
+	d.rejoin(m)
+}

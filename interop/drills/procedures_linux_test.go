@@ -73,6 +73,10 @@ var procedures = []procedure{
 	{"two-roots", twoRoots, three(logical, pods|archive)},
 	{"mixed-backups", mixedBackups, three(0, logical|archive|pods)},
 	{"churn-tenants", churnTenants, three(logical, pods|archive)},
+	{"restore-older-snapshot", restoreOlderSnapshot, with(logical | archive)},
+	{"recover-old-disk", recoverOldDisk, func(i installation) bool {
+		return i.has(archive) && !i.has(pods) && i.voters != 2 // the witness needs other steps
+	}},
 	{"busy-port", busyPort, with(logical)},
 }
 

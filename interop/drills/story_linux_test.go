@@ -28,6 +28,8 @@ func TestSimulatedDrills(t *testing.T) {
 			"3+0: return-to-new-leader",
 			"2+0 autopilot logical pods: no-space 1 at 1 +259ms for 7.72s, undelete-tenant",
 			"2+0 autopilot: new-disks",
+			"1+0 logical archive: restore-older-snapshot",
+			"1+0 logical archive: recover-old-disk",
 		},
 		Generate: generateStory, Run: runStory,
 		Accepts: func(story string) bool { return strings.Contains(story, "+") },

@@ -28,7 +28,9 @@ func (r *Recorder) checkAhead(ctx context.Context, h *History, now Mark) error {
 	ahead := fmt.Errorf("the archive is ahead of this cluster: it has %s up to %s (%s) that the "+
 		"cluster has lost, for example through --force-new-cluster or restored disks: to recover "+
 		"them, stop the cluster and restore it with --from %s --at %[3]s (see \"kvorum restore "+
-		"--help\"); with logical clusters, use the root's archive and add --all and --fence; "+
+		"--help\"); if a root and its logical clusters are affected, use the root's archive "+
+		"and add --all and --fence; for one logical cluster, run \"kvorum cluster restore NAME "+
+		"--at %[3]s\" instead; "+
 		"to accept the loss, restart this member once the archive has a new base snapshot", lost,
 		h.Until.state(), formatTime(h.Until.Time), r.cfg.Store)
 	known := false

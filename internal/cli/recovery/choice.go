@@ -89,6 +89,9 @@ func (s *Survey) Choose(from string) (*Source, error) {
 			unknown = append(unknown, source.Name)
 		}
 	}
+	// A logical cluster may have elected a leader since its members were queried.
+	mayHaveElected := s.logical &&
+		slices.ContainsFunc(alive, func(m *Source) bool { return m.State == Running })
 	chosen := s.Newest()
 	switch {
 	case s.Witness != nil && s.Witness.Fenced && !s.options.IgnoreFence:
@@ -109,9 +112,8 @@ func (s *Survey) Choose(from string) (*Source, error) {
 				"compare them with \"kvorum conflict\", and select a source with --from",
 			chosen.Name, strings.Join(s.conflicting(chosen), ", "))
 	case s.options.Rehearsal && chosen != nil:
-	case 2*len(alive) > voters && voters > 0 && (chosen.State != Restorable || s.logical):
-		// If the archive is newer than a quorum, those members have lost committed entries. A
-		// logical cluster, however, may have elected a leader since its members were queried.
+	case 2*len(alive) > voters && voters > 0 && (chosen.State != Restorable || mayHaveElected):
+		// If the archive is newer than a quorum, those members have lost committed entries.
 		return nil, refuse(StartMembers,
 			"%d of %d voting members have their data, which is a quorum: start "+
 				"them and check the network, and the cluster resumes without data loss; to "+

@@ -83,13 +83,9 @@ func (c Clusters) FromArchive(ctx context.Context, l *restore.Loaded, root *rest
 	}
 	added := logical.Drains(l.Outside.Catalog)
 	for _, e := range later {
-		switch {
-		case records[e.ID] != "":
-		case c.All && slices.ContainsFunc(e.TenantIn(entries), (*logical.Entry).Active):
-			added[e.ID] = e.Reserved().Record() // the tenant returns under an earlier ID
-		default:
-			added[e.ID] = c.reserve(e, "created after the restore point and left out; its clients "+
-				"are rejected until you run \"kvorum cluster create\" with --from-archive")
+		if records[e.ID] == "" {
+			c.leaveOutLater(e, entries)
+			added[e.ID] = e.Reserved().Record()
 		}
 	}
 	return l.Store.ImportCatalog(added)
@@ -99,25 +95,38 @@ func (c Clusters) FromArchive(ctx context.Context, l *restore.Loaded, root *rest
 // dir is the directory with all snapshots.
 func (c Clusters) FromSnapshots(ctx context.Context, l *restore.Loaded, dir string) error {
 	entries, err1 := logical.Entries(l.Outside.Catalog)
-	known, err2 := c.withKept(entries)
-	if err := errors.Join(err1, err2); err != nil {
+	later, err2 := logical.Entries(l.LaterCatalog)
+	known, err3 := c.withKept(slices.Concat(later, entries))
+	if err := errors.Join(err1, err2, err3); err != nil {
 		return err
 	}
 	added := logical.Drains(l.Outside.Catalog)
 	for _, e := range entries {
 		if !c.All || !e.Active() {
-			added[e.ID] = c.reserve(e, "a snapshot file has no data of logical clusters; their "+
+			added[e.ID] = e.Reserved().Record()
+			c.leaveOut(e, "a snapshot file has no data of logical clusters; their "+
 				"clients are rejected unless another machine still has them, or until you run "+
 				"\"kvorum cluster create\"")
 			continue
 		}
 		added[e.ID] = e.Record()
 		tenant := e.TenantIn(known)
-		c.distribute(ctx, c.withRevocations(e, tenant, entries), tenant, &restore.Job{
-			Source: &etcdmigrate.SnapshotFile{
-				FS: vfs.Default, Path: snapshotfile.ClusterFile(dir, e),
-			},
-		})
+		job := &restore.Job{Source: &etcdmigrate.SnapshotFile{
+			FS: vfs.Default, Path: snapshotfile.ClusterFile(dir, e),
+		}}
+		if f := c.Job.Fencing; f != nil && f.Archive != nil {
+			tenant.AddEvidence(ctx, job, nil, f.Archive)
+		}
+		c.distribute(ctx, c.withRevocations(e, tenant, entries), tenant, job)
+	}
+	// All members must import the same catalog, but each may know of other later clusters.
+	for _, e := range known {
+		if l.Outside.Catalog[e.ID] != "" {
+			continue
+		}
+		if c.leaveOutLater(e, entries); !c.mayMoveBack(e) {
+			c.Job.Plan.Reservations = append(c.Job.Plan.Reservations, e.Reserve)
+		}
 	}
 	return l.Store.ImportCatalog(added)
 }
@@ -144,21 +153,28 @@ func (c Clusters) withRevocations(
 	return next
 }
 
-// reserve returns the record for a cluster that the restored catalog lacks. Without it, the
-// cluster's clients would reach the root.
-func (c Clusters) reserve(e *logical.Entry, reason string) string {
-	if e.Active() {
-		c.leaveOut(e, reason)
+// leaveOutLater plans a cluster that the backup lacks, unless its tenant returns under an earlier
+// ID.
+func (c Clusters) leaveOutLater(e *logical.Entry, restored []*logical.Entry) {
+	if !c.All || !slices.ContainsFunc(e.TenantIn(restored), (*logical.Entry).Active) {
+		c.leaveOut(e, "created after the restore point and left out; its clients are rejected "+
+			"until you run \"kvorum cluster create\" with --from-archive")
 	}
-	return e.Reserved().Record()
+}
+
+// mayMoveBack reports whether a cluster was set aside, although only the root is restored.
+func (c Clusters) mayMoveBack(e *logical.Entry) bool {
+	kept := datadir.LastSetAside(vfs.Default, c.Member.DataDir)
+	return !c.All && kept != "" && e.IsStored(vfs.Default, kept)
 }
 
 // leaveOut plans a cluster that is not restored. It continues if this machine still has its entry.
 func (c Clusters) leaveOut(e *logical.Entry, reason string) {
 	switch kept := datadir.LastSetAside(vfs.Default, c.Member.DataDir); {
+	case !e.Active():
 	case e.IsStored(vfs.Default, c.Member.DataDir):
 		c.note(e, restore.Keep, "not restored; the current data stays in place")
-	case !c.All && kept != "" && e.IsStored(vfs.Default, kept):
+	case c.mayMoveBack(e):
 		c.note(e, restore.Skip, "set aside with --all, but not restored: restore all stores, or "+
 			"move "+filepath.Join(kept, datadir.ClustersDir)+" back before you start the member")
 	default:

@@ -96,6 +96,10 @@ func (c Clusters) recoverOne(ctx context.Context, root *Survey, e *logical.Entry
 			"quorum: compare them with \"kvorum conflict\"")
 	case procedure == NoRecovery, procedure == StartMembers:
 		c.note(e, restore.Keep, "a quorum of this logical cluster survives")
+		if procedure == StartMembers && s.Newest().State == Restorable {
+			c.Job.Plan.Warn("%s: the archive has newer data than the members reported: if that "+
+				"remains so, pass --cluster %[1]s and --from archive", e.Name)
+		}
 	case procedure == RecoverElsewhere:
 		c.note(e, restore.Elsewhere, fmt.Sprintf("machine %s has the newest copy: once it "+
 			"belongs to a working root, stop it and run \"kvorum recover --all\" there",
@@ -108,6 +112,10 @@ func (c Clusters) recoverOne(ctx context.Context, root *Survey, e *logical.Entry
 			"delete the logical cluster and create it with --from-snapshot")
 	case err != nil && from != "":
 		c.note(e, restore.Fail, err.Error())
+	case procedure == ResolveCorruption:
+		c.note(e, restore.Fail, strings.Join(append(s.problems(), "pass --salvage and --cluster "+
+			e.Name+" to recover what is readable, pass --archive, or delete the logical cluster "+
+			"and create it with --from-snapshot"), "; "))
 	case err != nil:
 		c.note(e, restore.Fail, strings.Join(append(s.problems(),
 			err.Error()+" and --cluster "+e.Name), "; "))
@@ -242,6 +250,10 @@ func CheckGivenUp(ctx context.Context, o Options, p *restore.Plan, copies []Copy
 	if err != nil { // it must remain possible to move a broken directory
 		p.Warn("failed to inspect the other members: %v", err)
 		return context.Cause(ctx)
+	}
+	if own, _ := Copies(o.DataDir); len(own) > 0 && len(root.conflicting(root.Sources[0])) > 0 {
+		p.Warn("logical clusters that the other side has recovered also lose this machine's " +
+			"later writes when it rejoins; their files move to clusters/NAME-ID/former-*")
 	}
 	for i, store := range p.Stores {
 		s := root

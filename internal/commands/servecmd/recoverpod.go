@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -113,7 +114,8 @@ func recoverIfRequested(
 		fmt.Fprintln(cmd.ErrOrStderr(), "kvorum: the requested recovery failed: it was "+
 			"interrupted; request it again unless \"kvorum status\" shows a leader")
 	}
-	if _, err := os.Stat(path); err != nil {
+	info, err := os.Stat(path)
+	if err != nil {
 		return false, nil //nolint:nilerr // the member reports an unusable data directory
 	}
 	stop, err := member.ServeProbes("the member is recovering its data and is not ready yet")
@@ -132,6 +134,9 @@ func recoverIfRequested(
 	}
 	if err != nil {
 		fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: the requested recovery failed: %v\n", err)
+	}
+	if errors.Is(err, syscall.EIO) && time.Since(info.ModTime()).Abs() < recoverRequestLife {
+		return true, err // the next start retries, unless a recovery has begun
 	}
 	return true, removeRestartRequest(dir)
 }

@@ -229,7 +229,7 @@ func (c *setAsideCommand) checkRoot() error {
 }
 
 func (r setAsideResult) String() string {
-	text := fmt.Sprintf("Moved the data to %s; delete it when the cluster is healthy.", r.Kept)
+	text := fmt.Sprintf("Moved the data to %s; delete it when you no longer need it.", r.Kept)
 	if r.AtRestart {
 		text = restartAdvice + " It then moves its data aside, and waits to be replaced."
 	} else if r.Kept == "" {

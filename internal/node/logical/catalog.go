@@ -125,7 +125,7 @@ func (c *catalog) follow() (version uint64, ahead []*Entry) {
 		}
 	}
 	for id, s := range c.stored {
-		if s.Version == 0 || c.recorded[id] != nil && s.Version <= c.recorded[id].Version {
+		if c.recorded[id] != nil && s.Version <= c.recorded[id].Version {
 			c.contested.Delete(id)
 		} else if c.seen[id] == catalog.Records[id] { // an unreadable record must not be replaced
 			ahead = append(ahead, s.Entry)

@@ -146,8 +146,8 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 		return errOpenRoot
 	}
 	if errors.Is(err, archive.ErrNoSuchState) {
-		return rejected("%v: choose another point, or omit --at and --rev for the latest "+
-			"state", err)
+		return rejected("%v: choose another point; \"kvorum archive status ARCHIVE --all\" "+
+			"shows the latest", err)
 	}
 	if err != nil {
 		return err
@@ -270,7 +270,9 @@ func (c *creation) inherit(ctx context.Context) error {
 	old := source.TenantIn(v.sorted)[0]
 	latest := from.Revision == 0 && from.UnixNanos == 0
 	if source.Active() && latest {
-		return invalid("logical cluster %s is running: specify --at or --rev", old.Name)
+		return invalid("logical cluster %s is not deleted, so specify --at or --rev: \"kvorum "+
+			"archive "+
+			"status ARCHIVE --all\" shows its latest point", old.Name)
 	}
 	req.Settings, from.Cluster = old.settings(), source.hexID()
 	if req.Replicas == 0 && len(req.Machines) == 0 {

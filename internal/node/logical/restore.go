@@ -111,6 +111,15 @@ func (e *Entry) Reserved() *Entry {
 	return next
 }
 
+// Reserve saves the Reserved entry on a stopped machine, which later adds it to the catalog.
+func (e *Entry) Reserve(fs vfs.FS, clustersDir string) error {
+	f := files{fs, clustersDir}
+	if exists, err := durable.Exists(fs, f.clusterDir(e)+".json"); exists || err != nil {
+		return err
+	}
+	return f.save(stored{Entry: e.Reserved()})
+}
+
 // Seed returns the one of the given machines that restores the cluster.
 func (e *Entry) Seed(machines []string) string {
 	for _, name := range e.Machines {
@@ -171,7 +180,7 @@ func SetAside(fs vfs.FS, dir string) (former string, err error) {
 	if id, err := datadir.ReadIdentity(fs, dir); err == nil {
 		suffix = id.Member.String()
 	}
-	former = fs.PathJoin(fs.PathDir(dir), "former-"+suffix)
+	former = fs.PathJoin(fs.PathDir(dir), datadir.FormerCopyPrefix+suffix)
 	return former, durable.Rename(fs, dir, former)
 }
 

@@ -56,10 +56,11 @@ func (t Tenant) aheadOf(e *Entry) *Entry {
 }
 
 // AddEvidence makes a job that restores source consider the archive of the tenant's latest cluster.
+// source is nil for a snapshot.
 func (t Tenant) AddEvidence(
 	ctx context.Context, j *restore.Job, source *Entry, root archive.Store,
 ) {
-	if t[0].ID != source.ID {
+	if source == nil || t[0].ID != source.ID {
 		latest := &restore.Archive{Store: t[0].Archive(root)}
 		extent, _ := latest.Describe(ctx) // the job warns of an unreadable archive
 		j.Highest.Raise(extent.Highest)

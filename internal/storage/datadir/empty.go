@@ -24,6 +24,8 @@ const (
 	ArchiveScratch  = "archive-try"
 	// ClustersDir holds the logical clusters. In both layouts, it is at the top.
 	ClustersDir = "clusters"
+	// FormerCopyPrefix starts the name of a logical cluster's copy that has been replaced.
+	FormerCopyPrefix = "former-"
 )
 
 func isAuxiliary(name string) bool {

@@ -172,6 +172,15 @@ func OldCopies(fs vfs.FS, path, walDir string, more []string) (paths []string, s
 			}
 		}
 	}
+	clusters, _ := fs.List(d.ClustersPath())
+	for _, cluster := range slices.Sorted(slices.Values(clusters)) {
+		names, _ := fs.List(fs.PathJoin(d.ClustersPath(), cluster))
+		for _, name := range slices.Sorted(slices.Values(names)) {
+			if strings.HasPrefix(name, FormerCopyPrefix) {
+				paths = append(paths, fs.PathJoin(d.ClustersPath(), cluster, name))
+			}
+		}
+	}
 	paths = append(paths, more...)
 	for _, dir := range paths {
 		sizeBytes += treeBytes(fs, dir, depth)

@@ -72,8 +72,8 @@ func (f *Fencing) describe() (fences []string) {
 }
 
 // checkRevision rejects a next revision that the former cluster has reached, because a fence in the
-// archive stops only writers with a lower one.
-func (f *Fencing) checkRevision(ctx context.Context, s *Store) error {
+// archive stops only writers with a lower one. highest covers the other archives of a tenant.
+func (f *Fencing) checkRevision(ctx context.Context, s *Store, highest int64) error {
 	if f == nil || f.Archive == nil {
 		return nil
 	}
@@ -81,7 +81,7 @@ func (f *Fencing) checkRevision(ctx context.Context, s *Store) error {
 	if err != nil {
 		return err
 	}
-	highest := new(Archive).locate(c).Highest.Revision
+	highest = max(highest, new(Archive).locate(c).Highest.Revision)
 	if s.NextRevision > highest {
 		return nil
 	}

@@ -57,8 +57,11 @@ type Loaded struct {
 	Cluster uint64
 	// Outside describes settings that the source has a record of, but that are not in Store, such
 	// as those of a later point in time.
-	Outside  Settings
-	Warnings []string
+	Outside Settings
+	// LaterCatalog is set by the job, from an archive in Job.Later. Unlike Outside, it can differ
+	// between the members of the new cluster.
+	LaterCatalog map[uint64]string
+	Warnings     []string
 	// Salvaged is nil unless the source is corrupt.
 	Salvaged *Salvaged
 	// Reopens is set by the job if Store grants access that a later state had revoked.
@@ -130,7 +133,7 @@ func (j *Job) load(ctx context.Context, opts store.Options) (*Loaded, error) {
 		return nil, err
 	}
 	if err = j.assess(l, later); err == nil && j.Revisions.Exact {
-		err = j.Fencing.checkRevision(ctx, j.Plan.Stores[0])
+		err = j.Fencing.checkRevision(ctx, j.Plan.Stores[0], j.Highest.Revision)
 	}
 	if err == nil && j.Review != nil {
 		err = j.Review(l)
@@ -162,6 +165,9 @@ func (j *Job) assess(l *Loaded, later []laterAuth) error {
 	reached := j.Highest.Revision
 	for _, other := range later {
 		reached = max(reached, other.reached) // only to warn: each member has other evidence
+		if other.catalog != nil {
+			l.LaterCatalog = other.catalog
+		}
 		if !other.mayBeOlder || other.Revision >= own.Auth.Revision {
 			reopened = append(reopened, reopenedAccess(own.Auth, other.Table)...)
 		}

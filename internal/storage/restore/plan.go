@@ -30,6 +30,9 @@ type Plan struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// Rehearsal is set if the result never uses an archive or a witness.
 	Rehearsal bool `json:"rehearsal,omitempty"`
+
+	// Reservations record the logical clusters that the backup lacks, on this machine.
+	Reservations []func(fs vfs.FS, clustersDir string) error `json:"-"`
 }
 
 // Action is what a recovery does with a store.
@@ -138,6 +141,11 @@ func (p *Plan) CreateClusters(ctx context.Context, clustersDir string) error {
 			return context.Cause(ctx)
 		} else if err != nil {
 			s.Action, s.Reason = Fail, textutil.OneLine(err.Error())
+		}
+	}
+	for _, reserve := range p.Reservations {
+		if err := reserve(vfs.Default, clustersDir); err != nil {
+			return err
 		}
 	}
 	return nil

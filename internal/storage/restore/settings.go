@@ -42,7 +42,8 @@ type Evidence interface {
 type laterAuth struct {
 	auth.Table
 	mayBeOlder bool
-	reached    int64 // a revision of the keys that a Directory has reached, or 0
+	reached    int64             // a revision of the keys that a Directory has reached, or 0
+	catalog    map[uint64]string // of an Archive
 }
 
 func (d Directory) latestAuth(_ context.Context, opts store.Options) (laterAuth, error) {
@@ -63,7 +64,7 @@ func (a *Archive) latestAuth(ctx context.Context, opts store.Options) (laterAuth
 		return laterAuth{}, err
 	}
 	settings, err := a.settingsAt(ctx, opts, archive.Mark{})
-	return laterAuth{Table: settings.Auth}, err
+	return laterAuth{Table: settings.Auth, catalog: settings.Catalog}, err
 }
 
 // CompareWithKept adds the data that was moved aside in a data directory to j.Later.
