@@ -38,11 +38,17 @@ func (c *Controller) ChangeMembers(
 	within, cancel := context.WithTimeout(ctx, resumeTimeout)
 	defer cancel()
 	location, local, err := c.expectedLocation(within, after)
-	if err != nil || location == "" {
-		return apply(ctx, r)
+	var next Setting
+	if err == nil && location != "" {
+		next, err = c.createRecord(within, after, location, local)
 	}
-	next, err := c.createRecord(within, after, location, local)
-	if err != nil {
+	if err != nil && slices.ContainsFunc(r.Add, now.Config.Contains) {
+		// The cause may be that the learner has stopped since the caller checked it.
+		if err := (quorum.Checker{Ping: c.Ping}).Check(ctx, now.Config, r); err != nil {
+			return nil, err
+		}
+	}
+	if next.ID == 0 {
 		return apply(ctx, r)
 	}
 	r.If, r.AddWitness, r.Context = now.ConfigIndex, next.ID, c.cfg.Group.Context(r.Context, next)
