@@ -252,7 +252,7 @@ func historyConflict(d *drill) {
 	}
 	d.boot(kept)
 	d.awaitConflict()
-	advice, _ := d.try(d.at(d.root, "conflict")...) // it fails during a conflict
+	advice, _ := d.persist(d.at(d.root, "conflict")...) // it fails during a conflict
 	source := d.printed(advice, "kvorum recover --from "+kept.Name)[1:]
 
 	if d.has(pods) {

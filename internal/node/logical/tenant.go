@@ -64,7 +64,7 @@ func (t Tenant) AddEvidence(
 		latest := &restore.Archive{Store: t[0].Archive(root)}
 		extent, _ := latest.Describe(ctx) // the job warns of an unreadable archive
 		j.Highest.Raise(extent.Highest)
-		j.Later = append(j.Later, latest)
+		j.Archived, j.Later = extent.Highest.Revision, append(j.Later, latest)
 	}
 }
 

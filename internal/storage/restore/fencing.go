@@ -72,7 +72,7 @@ func (f *Fencing) describe() (fences []string) {
 }
 
 // checkRevision rejects a next revision that the former cluster has reached, because a fence in the
-// archive stops only writers with a lower one. highest covers the other archives of a tenant.
+// archive stops only writers with a lower one. highest is Job.Archived.
 func (f *Fencing) checkRevision(ctx context.Context, s *Store, highest int64) error {
 	if f == nil || f.Archive == nil {
 		return nil

@@ -76,6 +76,8 @@ type Job struct {
 	Revisions Revisions
 	// Highest is the evidence of other sources. The job adds that of Source.
 	Highest Highest
+	// Archived is the highest revision in a tenant's latest archive, or 0.
+	Archived int64
 	// Later lists other copies of the store that may be newer than Source.
 	Later []Evidence
 	// Fencing is nil if the former cluster is not fenced.
@@ -133,7 +135,7 @@ func (j *Job) load(ctx context.Context, opts store.Options) (*Loaded, error) {
 		return nil, err
 	}
 	if err = j.assess(l, later); err == nil && j.Revisions.Exact {
-		err = j.Fencing.checkRevision(ctx, j.Plan.Stores[0], j.Highest.Revision)
+		err = j.Fencing.checkRevision(ctx, j.Plan.Stores[0], j.Archived)
 	}
 	if err == nil && j.Review != nil {
 		err = j.Review(l)
