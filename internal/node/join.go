@@ -158,6 +158,10 @@ func (e joiner) addSelf(
 	if len(at) == 0 && e.HTTP.Embedded {
 		return e.addSelfThroughPeer(ctx, cluster, own)
 	}
+	if !cluster.IsUsed() { // it has just elected its first leader
+		return nil, 0, fmt.Errorf("no member of cluster %x has published a client URL yet",
+			cluster.ID)
+	}
 	if len(at) == 0 {
 		return nil, 0,
 			fmt.Errorf("%w: no member of cluster %x has a client URL: add this member through an "+

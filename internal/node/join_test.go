@@ -101,3 +101,13 @@ func TestJoinRetryVerifiesTheDiscoveryName(t *testing.T) {
 		t.Error("a retry switched to another cluster")
 	}
 }
+
+func TestJoinWaitsForTheFirstClientURL(t *testing.T) {
+	for _, started := range []bool{false, true} {
+		cluster := &bootstrap.Cluster{Members: []bootstrap.Member{{ID: 1, PeerOnly: started}}}
+		_, _, err := joiner{new(Config)}.addSelf(t.Context(), cluster, nil, false)
+		if err == nil || isRetryable(err) == started {
+			t.Errorf("started %t: %v", started, err)
+		}
+	}
+}
