@@ -130,7 +130,8 @@ func (d *drill) execute(args ...string) (harness.Output, error) {
 }
 
 // doneBefore matches the errors of a repeated command whose first attempt has taken effect.
-var doneBefore = regexp.MustCompile(`already|not found|is not deleted|has been compacted`)
+var doneBefore = regexp.MustCompile(
+	`already|not found|is not deleted|has been compacted|is still running at`)
 
 // run runs a command that must succeed. If a fault disturbs it, the operator repeats it afterward.
 func (d *drill) run(args ...string) string {
@@ -151,6 +152,9 @@ func (d *drill) persist(args ...string) (string, error) {
 				"set-aside DIR --all") {
 				d.run("set-aside", dir, "--all")
 			}
+		}
+		if strings.Contains(out.Stderr, "was not saved") { // the directory lacks that tenant
+			d.must(os.RemoveAll(args[slices.Index(args, "--all")+1]))
 		}
 		if out, err = d.execute(args...); doneBefore.MatchString(out.Stderr) {
 			err = nil
@@ -190,10 +194,18 @@ func (d *drill) await(what string, attempt func(context.Context) error) {
 	})
 }
 
+// changedBefore is like doneBefore, for a change of members.
+var changedBefore = regexp.MustCompile(`URLs already exists|member remove.*no member has the name`)
+
 // awaitCommand repeats a command until it succeeds, and returns its standard output.
 func (d *drill) awaitCommand(args ...string) (out string) {
-	d.await("kvorum "+args[0]+" succeeds", func(context.Context) (err error) {
-		out, err = d.try(args...)
+	began := time.Now()
+	d.await("kvorum "+args[0]+" succeeds", func(context.Context) error {
+		printed, err := d.execute(args...)
+		if out = printed.Stdout; d.disturbedSince(began) &&
+			changedBefore.MatchString(printed.Stderr) {
+			return nil
+		}
 		return err
 	})
 	return out

@@ -106,7 +106,14 @@ func addAndRemoveMachine(d *drill) {
 	d.replicas.Add(1)
 	if d.has(secured) && !d.has(pods) { // this keeps root's password off the new machine
 		add := d.at(d.root, "member", "add", added.Name, "--peer-urls="+added.PeerURL())
-		d.startAsPrinted(added, d.awaitCommand(add...)) // as in etcd, peers count only after 5 s
+		flags := d.awaitCommand(add...) // as in etcd, peers count only after 5 s
+		if flags == "" {                // the response was lost
+			release := d.holdFaults()
+			d.awaitCommand(d.at(d.root, "member", "remove", added.PeerURL())...)
+			flags = d.awaitCommand(add...)
+			release()
+		}
+		d.startAsPrinted(added, flags)
 	} else {
 		d.join(added, removed.ClientURL())
 	}
