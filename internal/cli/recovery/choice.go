@@ -93,6 +93,10 @@ func (s *Survey) Choose(from string) (*Source, error) {
 	mayHaveElected := s.logical &&
 		slices.ContainsFunc(alive, func(m *Source) bool { return m.State == Running })
 	chosen := s.Newest()
+	// The archive has no history to compare, so it may belong to either side of any conflict.
+	side := slices.IndexFunc(s.Sources, func(m *Source) bool {
+		return m.usable() && (m == chosen || chosen.State == Restorable) && s.conflicting(m) != nil
+	})
 	switch {
 	case s.Witness != nil && s.Witness.Fenced && !s.options.IgnoreFence:
 		return nil, SecondRecovery(errors.New(s.Witness.Problem))
@@ -106,11 +110,11 @@ func (s *Survey) Choose(from string) (*Source, error) {
 		if chosen = s.Sources[i]; !chosen.usable() && chosen.mark == nil {
 			return nil, usage.Errorf("--from %s cannot be used: %s", from, chosen.Problem)
 		}
-	case chosen != nil && len(s.conflicting(chosen)) > 0:
+	case side >= 0:
 		return nil, refuse(ResolveConflict,
 			"%s and %s have conflicting histories, so neither is newer: "+
 				"compare them with \"kvorum conflict\", and select a source with --from",
-			chosen.Name, strings.Join(s.conflicting(chosen), ", "))
+			s.Sources[side].Name, strings.Join(s.conflicting(s.Sources[side]), ", "))
 	case s.options.Rehearsal && chosen != nil:
 	case 2*len(alive) > voters && voters > 0 && (chosen.State != Restorable || mayHaveElected):
 		// If the archive is newer than a quorum, those members have lost committed entries.

@@ -44,6 +44,10 @@ func TestConflictingSourcesNeedAChoice(t *testing.T) {
 	if _, err := s.Choose(""); err == nil || !strings.Contains(err.Error(), "conflicting") {
 		t.Errorf("without --from: %v", err)
 	}
+	s.Sources = append(s.Sources, &Source{State: Restorable, Term: 3, Index: 9})
+	if _, err := s.Choose(""); ProcedureOf(err) != ResolveConflict {
+		t.Errorf("next to a newer archive: %v", err)
+	}
 	if chosen, err := s.Choose("real"); err != nil || chosen != s.Sources[0] {
 		t.Errorf("with --from: %v, %v", chosen, err)
 	}
