@@ -2,12 +2,14 @@ package server
 
 import (
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/addressbook"
 	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/replica/group"
+	"github.com/kvorum/kvorum/replica/transport"
 )
 
 // addressBook connects an addressbook.Book to the member table.
@@ -20,6 +22,11 @@ type addressBook struct {
 	fallback func(name string) []string
 	// changed is membership.Manager.Changed.
 	changed chan struct{}
+
+	table store.MemberTable
+	// ahead has the last greeting of each peer that had a newer configuration than table. That may
+	// have changed the peer's URLs, so they are tried last until this member has it too.
+	ahead map[group.MemberID]transport.Greeting
 }
 
 // update sets the transport's peers and their URLs from a new member table.
@@ -27,16 +34,22 @@ func (b *addressBook) update(t store.MemberTable) {
 	chans.Signal(b.changed)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.book == nil {
-		return // start calls update again
+	if b.table = t; b.book != nil { // otherwise start calls update again
+		b.publishLocked()
 	}
-	table := make(map[group.MemberID][]string)
+}
+
+func (b *addressBook) publishLocked() {
+	t, table := b.table, make(map[group.MemberID][]string)
 	for _, m := range t.Rows {
 		urls := slices.Clone(m.PeerURLs)
 		var more []string
 		// The flags refer to the member that is being replaced, which may still run at those URLs.
 		if old, found := t.Lookup(m.Replaces); b.fallback != nil && (!found || old.Name != m.Name) {
 			more = b.fallback(m.Name)
+		}
+		if g := b.ahead[m.ID]; g.Knows > t.ConfigIndex {
+			more = slices.Concat(more, strings.Fields(g.Address))
 		}
 		for _, u := range more {
 			if !slices.Contains(urls, u) {
@@ -50,13 +63,21 @@ func (b *addressBook) update(t store.MemberTable) {
 
 func (b *addressBook) start(peers addressbook.Transport, t store.MemberTable) {
 	b.mu.Lock()
-	b.book = addressbook.New(peers)
+	b.book, b.ahead = addressbook.New(peers), make(map[group.MemberID]transport.Greeting)
 	b.mu.Unlock()
 	b.update(t)
 }
 
-// addNewcomer implements handshake.Handshaker.AddNewcomer. Handshakes follow start.
-func (b *addressBook) addNewcomer(id group.MemberID, urls []string) { b.book.AddNewcomer(id, urls) }
+// peerIsAhead implements handshake.Handshaker.PeerIsAhead. Handshakes follow start.
+func (b *addressBook) peerIsAhead(g transport.Greeting) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.book.AddNewcomer(g.From, strings.Fields(g.Address))
+	if _, known := b.table.Lookup(g.From); known {
+		b.ahead[g.From] = g
+		b.publishLocked()
+	}
+}
 
 // ownPeerURLs returns the URLs at which this member may be reachable. Either the member table or
 // the flags can be outdated.

@@ -122,7 +122,7 @@ func (s *Server) newHandshaker() *handshake.Handshaker {
 	return &handshake.Handshaker{
 		Local: s.Local, Store: s.store, Tasks: s.tasks, FS: s.cfg.FS, DataDir: s.cfg.DataDir,
 		Histories:           &handshake.Histories{Replica: s.Local.Replica},
-		AdvertiseClientURLs: s.cfg.AdvertiseClientURLs, AddNewcomer: s.book.addNewcomer,
+		AdvertiseClientURLs: s.cfg.AdvertiseClientURLs, PeerIsAhead: s.book.peerIsAhead,
 	}
 }
 

@@ -154,11 +154,16 @@ func addAndRemoveMachine(d *drill) {
 func newAddresses(d *drill) {
 	d.install()
 	d.startClients()
-	d.restartEach(func(m *harness.Member) {
-		next := d.newMachine()
-		m.Client, m.Peer = next.Client, next.Peer
-		d.setMembers(d.Members...)
-	})
+	for _, m := range d.Members {
+		if isLearner(m) { // it may have missed every other move, and must know one current address
+			d.awaitRoot(m)
+		}
+		d.restart(m, func(m *harness.Member) {
+			next := d.newMachine()
+			m.Client, m.Peer = next.Client, next.Peer
+			d.setMembers(d.Members...)
+		})
+	}
 	d.awaitHealthy()
 	for _, m := range d.Members {
 		d.UntilTrue("the member list has the new URLs of "+m.Name, func() bool {

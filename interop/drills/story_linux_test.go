@@ -30,6 +30,7 @@ func TestSimulatedDrills(t *testing.T) {
 			"2+0 autopilot: new-disks",
 			"1+0 logical archive: restore-older-snapshot",
 			"1+0 logical archive: recover-old-disk",
+			"3+1: kill 4 at 1 +5ms for 20s, new-addresses",
 		},
 		Generate: generateStory, Run: runStory,
 		Accepts: func(story string) bool { return strings.Contains(story, "+") },

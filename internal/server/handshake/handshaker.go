@@ -38,8 +38,8 @@ type Handshaker struct {
 	FS                  vfs.FS
 	DataDir             string
 	AdvertiseClientURLs []string
-	// AddNewcomer is addressbook.Book.AddNewcomer.
-	AddNewcomer func(id group.MemberID, peerURLs []string)
+	// PeerIsAhead receives the greeting of a peer that has a newer configuration.
+	PeerIsAhead func(transport.Greeting)
 
 	// initial is nil if it is unknown or irrelevant. It is set before the transport starts.
 	initial *initialState
@@ -106,7 +106,7 @@ func (h *Handshaker) admit(g transport.Greeting) error {
 		return err
 	}
 	if g.Knows > table.ConfigIndex {
-		h.AddNewcomer(from, strings.Fields(g.Address))
+		h.PeerIsAhead(g)
 	}
 	return h.startup.markArrived(from)
 }
