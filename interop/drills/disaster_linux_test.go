@@ -250,9 +250,11 @@ func historyConflict(d *drill) {
 		d.awaitArchive()
 		d.Members = all
 	}
+	release := d.holdFaults() // after a delay, the reverted witness may elect the other side
 	d.boot(kept)
 	d.awaitConflict()
-	advice, _ := d.persist(d.at(d.root, "conflict")...) // it fails during a conflict
+	advice, _ := d.try(d.at(d.root, "conflict")...) // it fails during a conflict
+	release()
 	source := d.printed(advice, "kvorum recover --from "+kept.Name)[1:]
 
 	if d.has(pods) {

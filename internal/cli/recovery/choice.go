@@ -89,10 +89,11 @@ func (s *Survey) Choose(from string) (*Source, error) {
 			unknown = append(unknown, source.Name)
 		}
 	}
-	// A logical cluster may have elected a leader since its members were queried.
-	mayHaveElected := s.logical &&
-		slices.ContainsFunc(alive, func(m *Source) bool { return m.State == Running })
 	chosen := s.Newest()
+	// If the archive is newer than a quorum, those members have lost committed entries. A logical
+	// cluster, however, may have elected a leader since its running members were queried.
+	current := chosen == nil || chosen.State != Restorable ||
+		s.logical && slices.ContainsFunc(alive, func(m *Source) bool { return m.State == Running })
 	// The archive has no history to compare, so it may belong to either side of any conflict.
 	side := slices.IndexFunc(s.Sources, func(m *Source) bool {
 		return m.usable() && (m == chosen || chosen.State == Restorable) && s.conflicting(m) != nil
@@ -116,13 +117,12 @@ func (s *Survey) Choose(from string) (*Source, error) {
 				"compare them with \"kvorum conflict\", and select a source with --from",
 			s.Sources[side].Name, strings.Join(s.conflicting(s.Sources[side]), ", "))
 	case s.options.Rehearsal && chosen != nil:
-	case 2*len(alive) > voters && voters > 0 && (chosen.State != Restorable || mayHaveElected):
-		// If the archive is newer than a quorum, those members have lost committed entries.
+	case 2*len(alive) > voters && voters > 0 && current:
 		return nil, refuse(StartMembers,
 			"%d of %d voting members have their data, which is a quorum: start "+
 				"them and check the network, and the cluster resumes without data loss; to "+
 				"recover anyway, select a source with --from", len(alive), voters)
-	case 2*len(alive) == voters && s.Witness.votes() && s.Witness.elects(alive):
+	case 2*len(alive) == voters && s.Witness.votes() && s.Witness.elects(alive) && current:
 		return nil, refuse(StartMembers,
 			"%d of %d voting members have their data, which is a quorum with "+
 				"the witness: start them and check their access to the witness, and the cluster "+

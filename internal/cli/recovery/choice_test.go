@@ -89,8 +89,13 @@ func TestArchiveNewerThanQuorum(t *testing.T) {
 		Sources: []*Source{{State: Stopped, Term: 2, Index: 7, voter: true}, archive},
 		members: make([]memberops.Member, 1),
 	}
-	if got, err := s.Choose(""); got != archive || err != nil {
-		t.Errorf("got %+v, %v", got, err)
+	for _, s.Witness = range []*Witness{nil, {State: "released"}} {
+		for _, s.logical = range []bool{false, true} {
+			if got, err := s.Choose(""); got != archive || err != nil {
+				t.Errorf("logical %t, witness %v: got %+v, %v", s.logical, s.Witness, got, err)
+			}
+		}
+		s.members = make([]memberops.Member, 2)
 	}
 }
 
