@@ -112,7 +112,7 @@ func twoRoots(d *drill) {
 	d.crash(all...)
 	d.recoverOn(mistaken, "--yes")
 	d.start(mistaken)
-	d.admin(oneOf([]string{"cluster", "delete", "shop", "--keep=1s"},
+	d.admin(oneOf([]string{"cluster", "delete", d.tenants()[0].id, "--keep=1s"},
 		[]string{"cluster", "update", "blog", "--auto-compaction-retention=1s"})...)
 	retry.For(d.Ctx, mistakeTime)
 	d.stop(mistaken)
