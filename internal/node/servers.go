@@ -185,8 +185,8 @@ func (d *servers) newGRPCServer(
 		Logger: d.log, StrictHealth: cfg.GRPC.StrictHealth,
 		Admission: member.Admission, Joined: d.guards.join.Joined, Outage: member.Integrity.Outage,
 		CutOff: func() bool {
-			return !member.Local.HasLeader() &&
-				d.diagnostics.LeaderlessFor() > local.LeaderlessElections*member.Local.ElectionTimeout()
+			limit := local.LeaderlessElections * member.Local.ElectionTimeout()
+			return !member.Local.HasLeader() && d.diagnostics.LeaderlessFor() > limit
 		},
 	})
 }
