@@ -29,8 +29,8 @@ func (r *Recorder) checkAhead(ctx context.Context, h *History, now Mark) error {
 		"cluster has lost, for example through --force-new-cluster or restored disks: to recover "+
 		"them, stop the cluster and restore it with --from %s --at %[3]s (see \"kvorum restore "+
 		"--help\"); if a root and its logical clusters are affected, use the root's archive "+
-		"and add --all and --fence; for one logical cluster, run \"kvorum cluster restore NAME "+
-		"--at %[3]s\" instead; "+
+		"and add --all and --fence; if one logical cluster is, restore only that to the same "+
+		"time (see \"kvorum cluster restore --help\"); "+
 		"to accept the loss, restart this member once the archive has a new base snapshot", lost,
 		h.Until.state(), formatTime(h.Until.Time), r.cfg.Store)
 	known := false
