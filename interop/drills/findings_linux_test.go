@@ -235,6 +235,7 @@ func findingsOfAWaitingMember(d *drill) {
 		d.awaitViews(true, true, []health.Code{health.QuorumLost})
 		d.await("status and /readyz give the same reason", func(ctx context.Context) error {
 			reason, _ := m.Get(ctx, "/readyz")
+			reason, _, _ = strings.Cut(reason, `"kvorum `) // only status completes the command
 			out, _ := d.execute(d.at(d.root, "status")...)
 			if n := strings.Count(out.Stdout+out.Stderr, strings.TrimSpace(reason)); n != 1 {
 				return fmt.Errorf("status prints %q %d times: %v", reason, n, out)
