@@ -61,11 +61,6 @@ type part struct {
 	check        func(path string) (exists bool, err error)
 }
 
-func (p part) exists(path string) bool {
-	exists, err := p.check(path)
-	return exists && err == nil
-}
-
 func (d *Dir) logPart() part {
 	return part{
 		flat:   d.fs.PathJoin(d.path, logDir),
@@ -124,7 +119,9 @@ func (d *Dir) checkNoOrphans() error {
 			"interrupted: run it again", d.path, ErrForeign)
 	}
 	for _, p := range []part{d.logPart(), d.statePart()} {
-		if p.exists(p.flat) {
+		if exists, err := p.check(p.flat); errors.Is(err, syscall.EIO) {
+			return err
+		} else if exists && err == nil {
 			return fmt.Errorf("data directory %s: %w: %s contains a member's data, but the %s "+
 				"file is missing: restore the missing files, or move that data away to start "+
 				"without it", d.path, ErrForeign, p.flat, identityFile)

@@ -32,3 +32,15 @@ func TestReadErrorDoesNotSelectAStaleDatabase(t *testing.T) {
 		}
 	}
 }
+
+func TestReadErrorDoesNotHideAnOrphan(t *testing.T) {
+	for fault := range readfault.Each() {
+		fs := vfs.NewMem()
+		dir := fs.PathJoin("data", stateDir)
+		err := errors.Join(durable.MakeDir(fs, dir),
+			durable.Replace(fs, fs.PathJoin(dir, stateMarker), strings.NewReader("")))
+		if err != nil || Nest(fault.On(fs), "data") == nil {
+			t.Errorf("%v: the directory was not rejected (setup: %v)", fault.Err(), err)
+		}
+	}
+}
