@@ -3,8 +3,10 @@ package replica
 import (
 	"bytes"
 	"sync/atomic"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
 // backgroundFile is a small file in the log's directory that is replaced without blocking the
@@ -23,21 +25,29 @@ func (f *backgroundFile) save(data []byte) {
 	}
 }
 
-// runSave writes the newest content until none is left to write.
+// runSave writes the newest content until none is left to write. It retries a failed write until
+// the member stops.
 func (f *backgroundFile) runSave() {
+	backoff := retry.Backoff{Min: time.Second, Max: 10 * time.Second}
 	for again := true; again; {
-		if data := f.unsaved.Swap(nil); data != nil {
-			f.write(*data)
+		if data := f.unsaved.Swap(nil); data != nil && !f.write(*data) {
+			select {
+			case <-time.After(backoff.Next()):
+				f.unsaved.CompareAndSwap(nil, data)
+			case <-f.member.stop:
+			}
 		}
 		f.saving.Store(false)
 		again = f.unsaved.Load() != nil && f.saving.CompareAndSwap(false, true)
 	}
 }
 
-func (f *backgroundFile) write(data []byte) {
+func (f *backgroundFile) write(data []byte) (saved bool) {
 	cfg := &f.member.cfg
 	path := cfg.FS.PathJoin(cfg.Dir, f.name)
-	if err := durable.Replace(cfg.FS, path, bytes.NewReader(data)); err != nil {
+	err := durable.Replace(cfg.FS, path, bytes.NewReader(data))
+	if err != nil {
 		cfg.Logger.Warn("failed to save a file next to the Raft log", "path", path, "error", err)
 	}
+	return err == nil
 }
