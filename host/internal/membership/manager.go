@@ -224,6 +224,6 @@ func (m *Manager) Reconfigure(ctx context.Context, index group.Index, c Change) 
 			return err
 		}
 	}
-	_, err = m.cfg.Witness.ChangeMembers(ctx, change, m.cfg.Replica.Reconfigure)
+	_, err = m.cfg.Witness.ChangeMembers(ctx, change, c.Force, m.cfg.Replica.Reconfigure)
 	return err
 }

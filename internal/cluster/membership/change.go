@@ -28,8 +28,9 @@ type Cluster interface {
 	ConnectedSince(id group.MemberID) time.Time
 	// CheckQuorum applies quorum.Checker to a change of the current configuration.
 	CheckQuorum(ctx context.Context, r replica.Reconfiguration) error
-	// Reconfigure proposes a Raft configuration change; see replica.Member.Reconfigure.
-	Reconfigure(ctx context.Context, r replica.Reconfiguration) (any, error)
+	// Reconfigure proposes a Raft configuration change; see replica.Member.Reconfigure. force is
+	// Change.Force.
+	Reconfigure(ctx context.Context, r replica.Reconfiguration, force bool) (any, error)
 	// Progress returns the leader's ID and its view of every member's replication progress.
 	Progress(ctx context.Context) (leader group.MemberID, all []core.Progress, err error)
 	// Within applies the request timeout to ctx.
@@ -119,7 +120,7 @@ func (k Manager) change(
 			}
 		}
 		k.announceRemovals(ctx, c)
-		result, err := k.Reconfigure(ctx, change)
+		result, err := k.Reconfigure(ctx, change, c.Force)
 		if err == nil {
 			table, ok := result.(store.MemberTable)
 			if !ok {

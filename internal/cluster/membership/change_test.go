@@ -19,14 +19,16 @@ func (c *contested) MemberTable() store.MemberTable {
 	return store.MemberTable{Rows: c.rows, ConfigIndex: group.Index(1 + len(c.removed))}
 }
 
-func (c *contested) Reconfigure(ctx context.Context, r replica.Reconfiguration) (any, error) {
+func (c *contested) Reconfigure(
+	ctx context.Context, r replica.Reconfiguration, force bool,
+) (any, error) {
 	if c.removed == nil {
 		c.removed = []group.MemberID{3}
 	}
 	if r.If != 0 && r.If != c.MemberTable().ConfigIndex {
 		return nil, replica.ErrConfigChanged
 	}
-	return c.quiet.Reconfigure(ctx, r)
+	return c.quiet.Reconfigure(ctx, r, force)
 }
 
 func TestRemovalIsCheckedAgainAfterAConcurrentChange(t *testing.T) {

@@ -29,7 +29,7 @@ func (q *quiet) Progress(context.Context) (group.MemberID, []core.Progress, erro
 	return 1, all, nil
 }
 
-func (q *quiet) Reconfigure(_ context.Context, r replica.Reconfiguration) (any, error) {
+func (q *quiet) Reconfigure(_ context.Context, r replica.Reconfiguration, _ bool) (any, error) {
 	q.removed = append(q.removed, r.Remove...)
 	return nil, nil
 }

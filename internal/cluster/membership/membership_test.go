@@ -170,7 +170,7 @@ func (*removed) Within(ctx context.Context) (context.Context, context.CancelFunc
 	return context.WithCancel(ctx)
 }
 
-func (*removed) Reconfigure(context.Context, replica.Reconfiguration) (any, error) {
+func (*removed) Reconfigure(context.Context, replica.Reconfiguration, bool) (any, error) {
 	return nil, fmt.Errorf("%w: %w", replica.ErrUnknown, replica.ErrRemoved)
 }
 

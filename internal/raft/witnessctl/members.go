@@ -21,9 +21,10 @@ func Adjust(config group.Configuration, r replica.Reconfiguration) replica.Recon
 
 // ChangeMembers passes r to apply, extended so that it also suspends or resumes the witness. If the
 // witness returned in a later change, the loss of a member in between would end the quorum. A
-// location that cannot be used now does not block the change: Run and Follow retry it.
+// location that cannot be used now does not block the change: Run and Follow retry it. force
+// allows a change that leaves no responsive quorum.
 func (c *Controller) ChangeMembers(
-	ctx context.Context, r replica.Reconfiguration,
+	ctx context.Context, r replica.Reconfiguration, force bool,
 	apply func(context.Context, replica.Reconfiguration) (any, error),
 ) (any, error) {
 	now := c.cfg.Group.State()
@@ -42,7 +43,7 @@ func (c *Controller) ChangeMembers(
 	if err == nil && location != "" {
 		next, err = c.createRecord(within, after, location, local)
 	}
-	if err != nil && slices.ContainsFunc(r.Add, now.Config.Contains) {
+	if err != nil && !force && slices.ContainsFunc(r.Add, now.Config.Contains) {
 		// The cause may be that the learner has stopped since the caller checked it.
 		if err := (quorum.Checker{Ping: c.Ping}).Check(ctx, now.Config, r); err != nil {
 			return nil, err

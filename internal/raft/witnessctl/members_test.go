@@ -38,15 +38,19 @@ func TestPromotionWithoutTheWitnessRequiresTheLearner(t *testing.T) {
 		down := errors.New("connection refused")
 		for _, c := range []struct {
 			added         group.MemberID
+			force         bool
 			peerErr, want error
-		}{{2, nil, nil}, {2, down, quorum.ErrUnhealthy}, {3, down, nil}} {
+		}{
+			{added: 2}, {added: 2, peerErr: down, want: quorum.ErrUnhealthy},
+			{added: 2, peerErr: down, force: true}, {added: 3, peerErr: down},
+		} {
 			b := &brokenLocation{peerErr: c.peerErr}
 			b.state = State{Supported: true, Config: group.Configuration{
 				Voters: []group.MemberID{1}, Learners: []group.MemberID{2},
 			}}
-			applied, err := New(Config{Self: 1, Group: b, Provider: b,
-				Location: "w"}).ChangeMembers(
-				t.Context(), replica.Reconfiguration{Add: []group.MemberID{c.added}},
+			ctl := New(Config{Self: 1, Group: b, Provider: b, Location: "w"})
+			applied, err := ctl.ChangeMembers(
+				t.Context(), replica.Reconfiguration{Add: []group.MemberID{c.added}}, c.force,
 				func(context.Context, replica.Reconfiguration) (any, error) { return true, nil })
 			if !errors.Is(err, c.want) || (applied != nil) != (c.want == nil) {
 				t.Errorf("%+v: %v, %v", c, applied, err)

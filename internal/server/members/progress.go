@@ -46,8 +46,10 @@ func (c cluster) CheckQuorum(ctx context.Context, r replica.Reconfiguration) err
 	}.Check(ctx, now, witnessctl.Adjust(now, r))
 }
 
-func (c cluster) Reconfigure(ctx context.Context, r replica.Reconfiguration) (any, error) {
-	return c.witness.ChangeMembers(ctx, r, c.Engine.Reconfigure)
+func (c cluster) Reconfigure(
+	ctx context.Context, r replica.Reconfiguration, force bool,
+) (any, error) {
+	return c.witness.ChangeMembers(ctx, r, force, c.Engine.Reconfigure)
 }
 
 func (c cluster) Within(ctx context.Context) (context.Context, context.CancelFunc) {
