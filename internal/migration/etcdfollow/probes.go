@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -49,6 +50,8 @@ type probes struct {
 	// learned is closed once it is known.
 	version string
 	learned chan struct{}
+	// unsaved is set after a failure to record version, so that the next probe retries.
+	unsaved atomic.Bool
 }
 
 type probedPeer struct {
@@ -186,7 +189,7 @@ func (m *Member) recordProbe(p *probedPeer, found Peer) {
 		p.Peer = found
 	}
 	m.probes.mu.Unlock()
-	if !learned {
+	if !m.probes.unsaved.Swap(false) && !learned {
 		return
 	}
 	if err := m.updateIdentity(func(e *datadir.Etcd) error {
@@ -195,6 +198,7 @@ func (m *Member) recordProbe(p *probedPeer, found Peer) {
 		e.Version = m.probes.version
 		return nil
 	}); err != nil {
+		m.probes.unsaved.Store(true)
 		m.cfg.Target.Logger.Warn("failed to record etcd's version", "error", err)
 	}
 }
