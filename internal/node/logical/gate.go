@@ -112,8 +112,12 @@ func (g *gate) peersToConsult(dataDir string) (urls []string) {
 		return nil
 	}
 	fs := g.files.fs
-	// The root's member reports an unreadable database.
-	rows, _ := store.ReadMembers(store.Options{FS: fs, Dir: datadir.StatePath(fs, dataDir)})
+	rows, err := store.ReadMembers(store.Options{FS: fs, Dir: datadir.StatePath(fs, dataDir)})
+	if err != nil { // the root's member reports it
+		for name, peerURLs := range g.cfg.Root.InitialCluster {
+			rows = append(rows, store.Member{Name: name, PeerURLs: peerURLs})
+		}
+	}
 	for _, row := range rows {
 		if row.Name != g.name {
 			urls = append(urls, row.PeerURLs...)

@@ -271,8 +271,7 @@ func (c *creation) inherit(ctx context.Context) error {
 	latest := from.Revision == 0 && from.UnixNanos == 0
 	if source.Active() && latest {
 		return invalid("logical cluster %s is not deleted, so specify --at or --rev: \"kvorum "+
-			"archive "+
-			"status ARCHIVE --all\" shows its latest point", old.Name)
+			"archive status ARCHIVE --all\" shows its latest point", old.Name)
 	}
 	req.Settings, from.Cluster = old.settings(), source.hexID()
 	if req.Replicas == 0 && len(req.Machines) == 0 {

@@ -116,3 +116,16 @@ func TestUndeleteDoesNotLowerTheRevision(t *testing.T) {
 		}
 	}
 }
+
+func TestSoleMemberConsultsPeersWithoutTheRootsDatabase(t *testing.T) {
+	m := assemble(Config{Root: server.Config{
+		Name: "a", FS: vfs.NewMem(), Logger: slog.New(slog.DiscardHandler),
+		InitialCluster: map[string][]string{"a": {"http://a"}, "b": {"http://b"}},
+	}})
+	t.Cleanup(m.Close)
+	sole := &Entry{ID: 2, Phase: active, Machines: []string{"a"}}
+	m.catalog.latest.Store(newView(map[uint64]*Entry{2: sole}, nil))
+	if got := m.gate.peersToConsult("lost"); !slices.Equal(got, []string{"http://b"}) {
+		t.Errorf("got %q", got)
+	}
+}
