@@ -115,7 +115,9 @@ func recoverIfRequested(
 			"interrupted; request it again unless \"kvorum status\" shows a leader")
 	}
 	info, err := os.Stat(path)
-	if err != nil {
+	if errors.Is(err, syscall.EIO) {
+		return false, fmt.Errorf("failed to look for a requested recovery: %w: check the disk", err)
+	} else if err != nil {
 		return false, nil //nolint:nilerr // the member reports an unusable data directory
 	}
 	stop, err := member.ServeProbes("the member is recovering its data and is not ready yet")
