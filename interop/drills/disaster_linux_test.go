@@ -187,7 +187,7 @@ func (d *drill) recoverPod(survivor *harness.Member, flags ...string) {
 	release := d.holdFaults() // unlike in a pod, a restart changes the process ID
 	command := append([]string{"recover", fmt.Sprint("--pid=", survivor.PID())}, flags...)
 	d.awaitCommand(append(command, "--dry-run")...) // logical clusters may still be starting
-	d.run(append(command, "--fence", "--at-restart", "--yes")...)
+	plan := d.run(append(command, "--fence", "--at-restart", "--yes")...)
 	release()
 	d.stop(survivor)
 	began := time.Now()
@@ -202,7 +202,8 @@ func (d *drill) recoverPod(survivor *harness.Member, flags ...string) {
 		}
 		return err
 	})
-	if failed && d.disturbedSince(began) {
+	// If a peer was starting its logical clusters, the plan has changed, and needs a new request.
+	if failed && (d.disturbedSince(began) || strings.Contains(plan, "cluster does not run")) {
 		defer d.holdFaults()()
 		if _, err := d.try(d.at(d.root, "get", ownerKey)...); err != nil {
 			d.recoverPod(survivor, flags...)

@@ -46,6 +46,7 @@ type drill struct {
 	restores   int
 	installed  bool
 	faults     faults
+	rescued    []string // the remedies that have saved a snapshot
 
 	root   *store
 	stores []*store // the root first

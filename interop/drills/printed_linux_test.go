@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -94,12 +95,16 @@ func (d *drill) applyRemedies() {
 	done := make(map[string]bool)
 	for _, row := range rows {
 		for _, f := range row.Findings {
-			if f.Severity == health.Warning || done[f.Command] {
+			if f.Severity == health.Warning || done[f.Command] ||
+				slices.Contains(d.rescued, f.Command) {
 				continue
 			}
 			done[f.Command] = true
 			for _, c := range f.Commands {
 				_, err := d.try(c.Args[1:]...)
+				if err == nil && strings.HasPrefix(f.Command, "kvorum snapshot save") {
+					d.rescued = append(d.rescued, f.Command)
+				}
 				if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 2 {
 					d.T.Fatalf("the remedy for %s is a usage error: %v", f.Code, err)
 				}
