@@ -3,7 +3,7 @@ package startup
 import (
 	"errors"
 	"fmt"
-	"slices"
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -47,60 +47,86 @@ func (s *situation) discards() bool { return s.erased || s.setAside }
 
 func (s *situation) superseded() bool { return s.Superseded != "" }
 
-// vary returns a function that calls next with each of the values in *field.
-func vary[T any](next func(), field *T, values ...T) func() {
-	return func() {
-		for _, *field = range values {
-			next()
-		}
-	}
-}
+// chooser selects one of n alternatives.
+type chooser func(n int) int
 
-// enumerate visits every combination of facts that can be observed.
-func enumerate(visit func(*situation)) {
+func pick[T any](choose chooser, values ...T) T { return values[choose(len(values))] }
+
+// newSituation chooses a combination of facts that can be observed.
+func newSituation(choose chooser) *situation {
+	maybe := func() bool { return choose(2) == 1 }
 	s := new(situation)
 	d, c, r := &s.Disk, &s.Cluster, &s.Replacement
 	d.Reason, d.Err, c.Err = "a reason", errors.New("bad disk"), errors.New("bad cluster")
-	each := func() {
-		if c.Quorum && c.Slot == NotFound || r.Granted && !c.Quorum ||
-			!s.Repairs && *r != (Replacement{Claimed: r.Claimed && s.Kind == Pod}) ||
-			s.superseded() && (s.Kind != Tenant || d.State == Empty || c.Foreign) ||
-			c.Dismissed && !s.superseded() && d.State != Removed && d.State != LeftBehind ||
-			d.State == LeftBehind && (s.Kind == Tenant || s.Repairs) ||
-			s.Unwanted && s.Kind == Server || d.State == Empty && s.own != nil ||
-			d.State != Empty && (s.Founding.Allowed || s.Timeout == 0) ||
-			d.State != Removed && d.State != LeftBehind && c.Foreign ||
-			d.State != Reverted && d.Retried {
+	d.State = pick(choose, Empty, Usable, Reverted, Outdated, Removed, Damaged, Unusable,
+		LeftBehind)
+	d.Retried = d.State == Reverted && maybe()
+	if d.State == LeftBehind {
+		s.Kind, s.HostsTenants = pick(choose, Server, Pod), maybe()
+	} else {
+		s.Kind, s.Repairs = pick(choose, Server, Pod, Tenant), maybe()
+	}
+	s.Alone, s.Unwanted = maybe(), s.Kind != Server && maybe()
+	s.Waited = pick(choose, 0, 2*PollWindow, time.Hour)
+	if d.State == Empty {
+		s.cluster, s.Timeout = pick(choose, nil, upTo(50, 7)), pick(choose, 0, NoTimeout)
+		s.Founding = pick(choose, Founding{}, Founding{Allowed: true},
+			Founding{Allowed: true, Evidence: "a backup"}, Founding{Allowed: true, Silent: "b"},
+			Founding{Allowed: true, Pending: "b"}, Founding{Allowed: true, Earlier: "b"},
+			Founding{Allowed: true, SetAside: "a path"})
+	} else {
+		s.relation, s.Timeout = pick(choose, relations...), NoTimeout
+		if s.Kind == Tenant && maybe() {
+			s.Superseded = "recovered"
+		}
+	}
+	d.Holdings.History, c.History = s.own, s.cluster
+	d.Holdings.Intact = d.State != Empty && d.State != Damaged
+
+	former := d.State == Removed || d.State == LeftBehind
+	c.Slot = pick(choose, NotFound, Unlisted, Unused, Initial, Used, Mismatch)
+	c.Quorum = c.Slot != NotFound && maybe()
+	c.Foreign = former && !s.superseded() && maybe()
+	c.Dismissed = (former || s.superseded()) && maybe()
+	if r.Granted = s.Repairs && c.Quorum && maybe(); s.Repairs && !r.Granted {
+		*r = pick(choose, Replacement{}, Replacement{Refusal: "no"}, Replacement{SelfService: true},
+			Replacement{Duplicate: "http://a", SelfService: true})
+	}
+	r.Claimed = (s.Repairs || s.Kind == Pod) && maybe()
+
+	s.plan = Decide(s.Facts)
+	_ = s.plan.Discard(s)
+	return s
+}
+
+// enumerate visits every situation or, with -short, a seeded sample.
+func enumerate(visit func(*situation)) {
+	if testing.Short() {
+		random := rand.New(rand.NewPCG(1, 1))
+		for range 30_000 {
+			visit(newSituation(random.IntN))
+		}
+		return
+	}
+	// The choices count down like an odometer, whose last digit changes first.
+	var choices []int
+	for {
+		i := -1
+		visit(newSituation(func(n int) int {
+			if i++; i == len(choices) {
+				choices = append(choices, n-1)
+			}
+			return choices[i]
+		}))
+		for i >= 0 && choices[i] == 0 {
+			i--
+		}
+		if i < 0 {
 			return
 		}
-		d.Holdings.History, c.History = s.own, s.cluster
-		d.Holdings.Intact = d.State != Empty && d.State != Damaged
-		for _, s.HostsTenants = range slices.Compact([]bool{false, d.State == LeftBehind}) {
-			s.plan, s.erased, s.setAside = Decide(s.Facts), false, false
-			_ = s.plan.Discard(s)
-			visit(s)
-		}
+		choices = choices[:i+1]
+		choices[i]--
 	}
-	for _, flag := range []*bool{
-		&s.Repairs, &s.Unwanted, &s.Alone, &d.Retried, &c.Quorum, &c.Foreign, &r.Claimed,
-		&c.Dismissed,
-	} {
-		each = vary(each, flag, false, true)
-	}
-	each = vary(each, r, Replacement{}, Replacement{Granted: true}, Replacement{Refusal: "no"},
-		Replacement{Duplicate: "http://a", SelfService: true}, Replacement{SelfService: true})
-	each = vary(each, &s.Founding, Founding{}, Founding{Allowed: true},
-		Founding{Allowed: true, Evidence: "a backup"}, Founding{Allowed: true, Silent: "b"},
-		Founding{Allowed: true, Pending: "b"}, Founding{Allowed: true, Earlier: "b"},
-		Founding{Allowed: true, SetAside: "a path"})
-	each = vary(each, &s.Superseded, "", "recovered")
-	each = vary(each, &s.relation, relations...)
-	each = vary(each, &s.Kind, Server, Pod, Tenant)
-	each = vary(each, &d.State, Empty, Usable, Reverted, Outdated, Removed, Damaged, Unusable,
-		LeftBehind)
-	each = vary(each, &c.Slot, NotFound, Unlisted, Unused, Initial, Used, Mismatch)
-	each = vary(each, &s.Waited, 0, 2*PollWindow, time.Hour)
-	vary(each, &s.Timeout, 0, NoTimeout)()
 }
 
 // rules has the invariants of the package. Each must hold wherever it applies.
@@ -178,6 +204,26 @@ var rules = map[string]func(*situation) (applies, holds bool){
 		c := s.Cluster
 		return s.Disk.State == LeftBehind && c.Quorum && c.Slot == Unused && c.Dismissed &&
 			!c.Foreign && !s.Unwanted, s.setAside
+	},
+	"6: a granted replacement proceeds": func(s *situation) (bool, bool) {
+		state := s.Disk.State
+		proven := s.contains || !s.Disk.Holdings.Intact && s.own == nil
+		return s.Replacement.Granted && proven && !s.Unwanted && !s.superseded() &&
+			!s.Cluster.Foreign && state != Usable && state != Unusable, s.plan.Action == Replace
+	},
+	"6: a member that the cluster lists waits for autopilot": func(s *situation) (bool, bool) {
+		r := s.Replacement
+		return s.Repairs && r.Claimed && r.Duplicate == "" && s.Cluster.Slot == Used &&
+			s.Disk.State != Unusable, s.plan.Action != Refuse
+	},
+	"6: a new member waits for its cluster until the timeout": func(s *situation) (bool, bool) {
+		return s.Disk.State == Empty && s.Cluster.Slot == NotFound && !s.Founding.Allowed &&
+				!s.Unwanted && !s.Replacement.Claimed && s.Waited > 0,
+			(s.plan.Action == Wait) == (s.Timeout == NoTimeout)
+	},
+	"6: a damaged member waits for its peers to return": func(s *situation) (bool, bool) {
+		return s.Disk.State == Damaged && s.Repairs && (!s.Alone || s.Kind == Tenant) &&
+			!s.Cluster.Quorum && s.Replacement.Duplicate == "", s.plan.Action == Wait
 	},
 	// With rule 2, every copy that can vote resumes whatever the others do, so no quorum of them
 	// waits for each other.

@@ -52,6 +52,7 @@ func TestRemovedMemberKeepsItsFilesWithoutProof(t *testing.T) {
 	}
 	for name, r := range map[string]relation{
 		"contained":    {own: upTo(20, 7), cluster: upTo(50, 7), contains: true},
+		"equal":        {own: upTo(20, 7), cluster: upTo(20, 7), contains: true},
 		"unidentified": {own: upTo(20, 0), cluster: upTo(50, 0)},
 		"in a gap": {
 			own:     then(history.Epoch{Term: 3, First: 21, Last: 30, ID: 8}),
@@ -84,6 +85,45 @@ func TestOnlyDamagedFilesAreReplacedWithoutProof(t *testing.T) {
 		d, _ := ObserveDisk(disk, "data", "", Failure{Err: cause, Ran: true})
 		if err := d.Holdings.Check(nil); d.State != state || (err == nil) != (state == Damaged) {
 			t.Errorf("%v: state %d, want %d; replacement: %v", cause, d.State, state, err)
+		}
+	}
+}
+
+func TestIntactFilesNeedProofUnlessTheyHoldNoData(t *testing.T) {
+	for name, c := range map[string]struct {
+		saved        *history.History
+		initialState string
+		cause        error
+		needsProof   bool
+	}{
+		"entries":       {upTo(20, 7), "", server.ErrWiped, true},
+		"imported keys": {upTo(2, 0), "9 5 1f false", server.ErrWiped, true},
+		"no data":       {upTo(2, 0), "", server.ErrWiped, false},
+		"corrupt":       {upTo(20, 7), "", raftlog.ErrDamaged, false},
+	} {
+		disk := vfs.NewMem()
+		dir, err := datadir.Open(disk, "data")
+		if err != nil {
+			t.Fatal(err)
+		}
+		id := datadir.Identity{
+			Cluster: 1, Member: 2, Name: "a", Complete: true, InitialState: c.initialState,
+		}
+		logDir := dir.LogPath()
+		if err := errors.Join(dir.Write(id), disk.MkdirAll(logDir, 0o700)); err != nil {
+			t.Fatal(err)
+		}
+		f, err := disk.Create(disk.PathJoin(logDir, history.File), vfs.WriteCategoryUnspecified)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = f.Write(c.saved.Encode())
+		if err := errors.Join(err, f.Close(), dir.Close()); err != nil {
+			t.Fatal(err)
+		}
+		d, _ := ObserveDisk(disk, "data", "", Failure{Err: c.cause})
+		if err := d.Holdings.Check(nil); d.Holdings.History == nil || (err != nil) != c.needsProof {
+			t.Errorf("%s: %+v; replacement: %v", name, d.Holdings, err)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"regexp"
 	"slices"
@@ -59,11 +60,15 @@ func TestForeignPeerPrecedesItsSymptoms(t *testing.T) {
 	}
 }
 
-// TestCanStopMatchesANaiveCount enumerates the states of a logical cluster's members.
+// TestCanStopMatchesANaiveCount enumerates the states of a logical cluster's members. With -short,
+// it checks a seeded sample of about 100 states of each size.
 func TestCanStopMatchesANaiveCount(t *testing.T) {
-	root := healthyStore("", "abcde")
+	root, random := healthyStore("", "abcde"), rand.New(rand.NewPCG(1, 1))
 	for size, total := 1, len(faults); size <= 4; size, total = size+1, total*len(faults) {
 		for n := range total {
+			if testing.Short() && random.IntN(total) >= 100 {
+				continue
+			}
 			s, remaining := healthyStore("shop", "abcd"[:size]), 0
 			for i, rest := 0, n; i < size; i, rest = i+1, rest/len(faults) {
 				fault := faults[rest%len(faults)]
@@ -129,6 +134,39 @@ func TestRoot(t *testing.T) {
 		"appends are lost": {
 			"abc", func(m []Member) { m[0].CommitStalled = true }, "[writes_stalled] true 1 ",
 		},
+		"witness that one member has not loaded": {
+			"ab", func(m []Member) { m[0].Witness = &memberspb.Witness{ID: "77"} },
+			"[witness_pending] true 0 ",
+		},
+		"only the leader reports an engaged witness": {"ab", func(m []Member) {
+			witness(memberspb.Witness{})(m)
+			m[0].Witness.Engaged = true
+		}, "[witness_engaged] true 0 "},
+		"a follower has a newer configuration": {
+			"abc", func(m []Member) { m[1].Voters = []string{"a", "b"} }, "[] true 1 c",
+		},
+		"a bare majority without a self-test": {"abc", func(m []Member) {
+			down(&m[2])
+			m[0].Confirmed, m[1].Confirmed = false, false
+		}, "[member_unreachable] true 0 "},
+		"starting": {
+			"abc", func(m []Member) { m[1].Starting = true }, "[copy_catching_up] true 0 b",
+		},
+		"unreadable database": {"abc", func(m []Member) {
+			m[1].Observed, m[1].ReadError = one(DatabaseUnreadable, ""), "x"
+		}, "[database_unreadable] true 0 "},
+		"warning of a later release": {"abc", func(m []Member) {
+			m[1].Observe(Observation{Code: "later", Severity: Warning})
+		}, "[later] true 1 abc"},
+		"every member reports an alarm": {"abc", func(m []Member) {
+			for i := range m {
+				m[i].Observe(Alarm(0xa, "NOSPACE"))
+			}
+		}, "[quota_exceeded] true 1 abc"},
+		"leader without the backup and the audit log": {"abc", func(m []Member) {
+			m[1].Archive = new(memberspb.Archive)
+			m[0].Audited, m[1].Audited, m[2].Audited = new(false), new(true), new(true)
+		}, "[backup_stopped audit_log_missing] true 1 abc"},
 		"joint": {"abc", func(m []Member) { m[0].Joint = true }, "[] true 1 "},
 		"conflict": {
 			"abc", func(m []Member) { m[2].Conflicts = []memberspb.Conflict{{Name: "x"}} },
@@ -158,6 +196,116 @@ func TestStoppingMachineCountsForNoStore(t *testing.T) {
 	facts.Root.Members[1].Stopping = true
 	if got := CanStop(facts, facts.Root.Members[0]); len(got) != 1 || got[0].Cluster != "shop" {
 		t.Errorf("obstacles %v", got)
+	}
+}
+
+func TestStopChecksEveryLogicalClusterOnTheMachine(t *testing.T) {
+	shrinking := healthyStore("shrinking", "abc")
+	shrinking.Machines, shrinking.Changing = []string{"a"}, true
+	facts := Facts{healthyStore("", "abcd"), []Store{healthyStore("single", "d"), shrinking}}
+	for id, want := range map[string]string{"a": "shrinking", "b": "", "d": "single"} {
+		got := ""
+		for _, o := range CanStop(facts, *facts.Root.Member(id)) {
+			got += o.Cluster
+		}
+		if got != want {
+			t.Errorf("%s is needed by %q, want %q", id, got, want)
+		}
+	}
+}
+
+func TestFailedWitnessCheckPreventsAStop(t *testing.T) {
+	f := Facts{healthyStore("", "abc"), []Store{healthyStore("shop", "ab")}}
+	for i := range f.Logical[0].Members {
+		f.Logical[0].Members[i].Witness = &memberspb.Witness{ID: "77"}
+	}
+	f.ObserveWitness("read-only file system")
+	if got := CanStop(f, f.Root.Members[0]); len(got) != 1 || !got[0].Temporary {
+		t.Errorf("obstacles %#v", got)
+	}
+}
+
+func TestMemberIsFoundByNameOrID(t *testing.T) {
+	m := Member{ID: "1f", Name: "a"}
+	if !m.Is("a") || !m.Is("1F") || m.Is("b") || (Member{ID: "1f"}).Is("") {
+		t.Error("a member must match only its name and its ID")
+	}
+}
+
+func TestWritable(t *testing.T) {
+	for code, want := range map[Code]bool{QuotaLow: true, NoSpace: false} {
+		s := healthyStore("", "abc")
+		if s.Observed = one(code, ""); Assess(Facts{Root: s}).Writable != want {
+			t.Errorf("%s: Writable is %t", code, !want)
+		}
+	}
+}
+
+func TestIsNearlyFull(t *testing.T) {
+	if IsNearlyFull(80, 100) || !IsNearlyFull(81, 100) || IsNearlyFull(81, 0) {
+		t.Error("only a use above 80% of a positive limit is nearly full")
+	}
+}
+
+func TestRecoveryUsesTheNewestCopy(t *testing.T) {
+	s := healthyStore("", "abc")
+	for i, index := range []uint64{5, 9, 7} {
+		m := &s.Members[i]
+		m.Figures.Index, m.Setup = index, &Setup{Flags: []string{"--data-dir=d"}}
+	}
+	s.Observed = one(QuorumLost, "")
+	if got := s.Findings()[0].Commands; len(got) != 1 || got[0].Machine != "b" {
+		t.Errorf("commands %#v", got)
+	}
+}
+
+func TestRelayedCommandOfATenantDoesNotChangeTheRoot(t *testing.T) {
+	const command = `"kvorum member remove 1f"`
+	for name, want := range map[string]string{"": command, "s": `"kvorum cluster status s"`} {
+		s := healthyStore(name, "abc")
+		s.Observed = one(RepairBlocked, "run "+command)
+		if got := s.Findings()[0].Message; !strings.HasSuffix(got, want) {
+			t.Errorf("got %q, want the command %s", got, want)
+		}
+	}
+}
+
+func TestStatusCarriesTheObservations(t *testing.T) {
+	s := new(pb.StatusResponse)
+	memberspb.SetWitness(s, memberspb.Witness{ID: "77"}) // another field with JSON
+	Attach(s, Extension{Member: new(Absent("a", DataLost, ""))})
+	if m := FromStatus(s); !m.observes(DataLost) {
+		t.Errorf("got %+v", m)
+	}
+}
+
+func TestStopWithALogicalClusterOfAnEarlierRelease(t *testing.T) {
+	root := healthyStore("", "abc")
+	for _, ready := range []bool{false, true} {
+		s := FromLogicalCluster(&clusterspb.LogicalCluster{
+			Machines: root.Machines, Members: []*clusterspb.LogicalMember{
+				{Id: 1, Machine: "a", Role: "leader", HasLeader: true, Ready: true},
+				{Id: 2, Machine: "b", Role: "follower", HasLeader: true, Ready: true},
+				{Id: 3, Machine: "c", Role: "follower", HasLeader: true, Ready: ready},
+			},
+		})
+		got := CanStop(Facts{root, []Store{s}}, root.Members[0])
+		if (got == nil) != ready || (len(s.Findings()) == 0) != ready {
+			t.Errorf("c is ready: %t; obstacles %v, findings %v", ready, got, s.Findings())
+		}
+	}
+}
+
+func TestMoveDoesNotHideAFault(t *testing.T) {
+	for at, want := range map[int]string{2: clusterspb.StateDegraded, 3: clusterspb.StateMoving} {
+		s, c := healthyStore("shop", "abc"), new(clusterspb.LogicalCluster)
+		s.Changing, s.Members = true, append(s.Members, Member{
+			ID: "d", Name: "d", Running: true, HasLeader: true, Learner: true, Joining: true,
+		})
+		s.Members[at].HasLeader = false
+		if s.Describe(c); c.State != want || s.Members[at].CaughtUp() {
+			t.Errorf("member %d has no leader: state %s, want %s", at, c.State, want)
+		}
 	}
 }
 
@@ -248,6 +396,15 @@ func TestLostSourceOfAMoveIsALossOfQuorum(t *testing.T) {
 		lost := s.Findings().Where(func(f Finding) bool { return f.Code == QuorumLost })
 		if (len(lost) == 0) != hasLeader {
 			t.Errorf("the learner has a leader: %t; findings: %v", hasLeader, s.Findings())
+		}
+	}
+}
+
+func TestLearnerStandsInForALostVoterOnlyInALogicalCluster(t *testing.T) {
+	for name, want := range map[string]int{"": 1, "shop": 2} {
+		s := Store{Name: name, Members: []Member{{ID: "a"}, {Learner: true, Joining: true}}}
+		if _, need := s.reachableVotes(); need != want {
+			t.Errorf("%q: the quorum is %d, want %d", name, need, want)
 		}
 	}
 }
