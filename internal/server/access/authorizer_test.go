@@ -4,29 +4,39 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"log/slog"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/crypto/bcrypt"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
-// accountStore has authentication enabled, and the user root with the password "old".
+// accountStore has authentication enabled, the user root with the password "old", and the user
+// guest without permissions.
 type accountStore struct {
-	Store
-	t     *testing.T
-	state *auth.State
+	t       *testing.T
+	state   *auth.State
+	denials int
 }
 
-func (s *accountStore) Auth() *auth.State { return s.state }
+func (s *accountStore) Auth() *auth.State           { return s.state }
+func (s *accountStore) Position() group.Position    { return group.Position{Index: 5} }
+func (s *accountStore) Leases() []lease.Lease       { return []lease.Lease{{ID: 1}} }
+func (s *accountStore) AttachedKeys(int64) []string { return []string{"k"} }
 
-func (s *accountStore) apply(req *pb.InternalRaftRequest) {
+func (s *accountStore) apply(req *pb.InternalRaftRequest) (proto.Message, []auth.TokenChange) {
 	w := s.state.Begin()
-	if _, _, err := w.Do(req, 1); err != nil {
+	resp, _, err := w.Do(req, 1)
+	if err != nil {
 		s.t.Fatal(err)
 	}
 	s.state = w.State()
+	return resp, w.TokenChanges()
 }
 
 func hashed(password string) string {
@@ -39,13 +49,18 @@ func newAuthorizer(t *testing.T, commonNames bool) (*Authorizer, *accountStore) 
 	for _, req := range []*pb.InternalRaftRequest{
 		{AuthUserAdd: &pb.AuthUserAddRequest{Name: auth.Root, HashedPassword: hashed("old")}},
 		{AuthUserGrantRole: &pb.AuthUserGrantRoleRequest{User: auth.Root, Role: auth.Root}},
+		{AuthUserAdd: &pb.AuthUserAddRequest{Name: "guest"}},
 		{AuthRoleAdd: &pb.AuthRoleAddRequest{Name: "reader"}},
 		{AuthEnable: &pb.AuthEnableRequest{}},
 	} {
 		s.apply(req)
 	}
 	a, err := New(Config{
-		Store: s, CommonNames: commonNames,
+		Store: s, CommonNames: commonNames, BcryptCost: bcrypt.MinCost,
+		Logger:        slog.New(slog.DiscardHandler),
+		CatchUp:       func(context.Context) error { return nil },
+		Denied:        func(context.Context, error) { s.denials++ },
+		LoggedIn:      func(context.Context, string, string, error) {},
 		AdmitPassword: func(context.Context, []byte) (func(), error) { return func() {}, nil },
 	})
 	if err != nil {
@@ -96,5 +111,47 @@ func TestPermissionChangeInvalidatesAReadInFlight(t *testing.T) {
 		if err := access.Validate(); !errors.Is(err, auth.ErrOldRevision) {
 			t.Errorf("after the change: %v", err)
 		}
+	}
+}
+
+func TestBadCredentialsAreRejectedAndReported(t *testing.T) {
+	a, s := newAuthorizer(t, true)
+	for want, caller := range map[error]auth.Caller{
+		auth.ErrFailed:           {User: auth.Root, Password: "wrong", HasPassword: true},
+		auth.ErrInvalidToken:     {Token: auth.NewTokenPrefix() + ".9", HasToken: true},
+		auth.ErrPermissionDenied: {CommonName: "guest"},
+		auth.ErrUserEmpty:        {},
+	} {
+		s.denials = 0
+		ctx := auth.WithCaller(t.Context(), caller)
+		_, err := a.Allow(ctx, a.MayReadLeases)
+		expectError(t, err, want)
+		_, err = accountsOf(a, s).UserList(ctx, &pb.AuthUserListRequest{})
+		expectError(t, err, want)
+		_, err = a.Allow(ctx, func(table *auth.State, who auth.Identity) error {
+			return MayReadKeys(table, who, [][]byte{[]byte("k")})
+		})
+		if expectError(t, err, want); s.denials != 3 {
+			t.Errorf("%v: reported %d of 3 denials", want, s.denials)
+		}
+	}
+}
+
+func TestLaggingMemberCatchesUpOnlyForANewToken(t *testing.T) {
+	a, _ := newAuthorizer(t, false)
+	for index, want := range map[string]error{".4": auth.ErrInvalidToken, ".5": nil, ".6": nil} {
+		token := auth.NewTokenPrefix() + index
+		a.catchUp = func(context.Context) error {
+			a.Tokens().Apply([]auth.TokenChange{{Token: token, User: auth.Root}})
+			return nil
+		}
+		expectError(t, a.RequireAdmin(withToken(t, token)), want)
+	}
+}
+
+func expectError(t *testing.T, got, want error) {
+	t.Helper()
+	if !errors.Is(got, want) {
+		t.Fatalf("got error %v, want %v", got, want)
 	}
 }
