@@ -110,3 +110,49 @@ func TestFormerNamesAreLimited(t *testing.T) {
 		}
 	}
 }
+
+func TestJanitorActsOnEachCauseAlone(t *testing.T) {
+	for name, c := range map[string]struct {
+		machines, zones string
+		causes          moveCauses
+		want            string // the holders afterward, or "" if no survey is due
+	}{
+		"idle":     {"ab", "112", moveCauses{}, ""},
+		"drained":  {"ab", "112", moveCauses{drained: letters("b")}, "abc"},
+		"lost":     {"ab", "1!2", moveCauses{lost: letters("b")}, "abc"},
+		"replaced": {"ab", "112", moveCauses{successors: map[string]string{"a": "c"}}, "abc"},
+		"new zone": {"ab", "112", moveCauses{spreads: 1}, "abc"},
+		"moved":    {"ab>ac", "112", moveCauses{}, "ac"},
+	} {
+		e, got := placed(active, c.machines), ""
+		o := &observation{view: viewOf(e), machines: surveyOf(e, c.zones), now: stepTime}
+		e.Placed, o.drained = true, c.causes.drained
+		due := o.isDue(e, &c.causes)
+		if next, _, _ := o.step(e, &c.causes); next != nil {
+			got = strings.Join(next.holders(), "")
+		}
+		if got != c.want || due != (c.want != "") || c.causes.spreads != 0 {
+			t.Errorf("%s: due %t, holders %q, %+v", name, due, got, c.causes)
+		}
+	}
+}
+
+func TestReservedQuotaCountsTwice(t *testing.T) {
+	e := placed(active, "a")
+	machines := surveyOf(e, "??")
+	for _, s := range machines {
+		s.ReservedQuota = 1 << 30
+		s.Capacity = &clusterspb.MachineCapacity{DiskBytes: new(int64(4 << 30))}
+	}
+	reserveMove(e, letters("ab"), machines)
+	if left := *machines[1].Capacity.DiskBytes; left != 2<<30-memberDiskBytes {
+		t.Errorf("the target of a move has %d bytes left", left)
+	}
+	for quota, fits := range map[int64]bool{3 << 30: true, 3<<30 + 1: false} {
+		next := new(*e)
+		next.QuotaBytes = quota
+		if err := checkReservations(e, next, machines); (err == nil) != fits {
+			t.Errorf("a quota of %d: %v", quota, err)
+		}
+	}
+}

@@ -230,3 +230,53 @@ func TestRootGovernsWithMostMachinesOrVoters(t *testing.T) {
 		}
 	}
 }
+
+func TestReturningEntryIsContestedIfItConflicts(t *testing.T) {
+	for name, c := range map[string]struct {
+		catalog, own     phase
+		rival, contested bool
+	}{
+		"an update":             {catalog: active, own: active},
+		"a creation":            {own: active},
+		"a purge":               {catalog: deleted, own: purged, rival: true},
+		"a deletion":            {catalog: active, own: deleted, contested: true},
+		"a name that is in use": {own: active, rival: true, contested: true},
+		"a late undelete":       {catalog: deleted, own: active, rival: true, contested: true},
+	} {
+		own, rival := placed(c.own, "a"), &Entry{ID: 2, Name: "shop", Phase: active}
+		own.Version = 1
+		cat := &catalog{stored: map[uint64]stored{1: {Entry: own}}, recorded: map[uint64]*Entry{}}
+		if c.catalog != "" {
+			cat.recorded[1] = placed(c.catalog, "a")
+		}
+		if c.rival {
+			cat.recorded[2] = rival
+		}
+		cat.holdContested([]*Entry{own})
+		d, ahead := cat.divergenceOf(1)
+		if !ahead || cat.isContested(1) != c.contested || d.isFastForward() == c.contested {
+			t.Errorf("%s: ahead %t, contested %t, %+v", name, ahead, cat.isContested(1), d)
+		}
+		if c.rival && c.contested {
+			next, _ := observationOf(rival, "none").merge(d)
+			if next == nil || !next.isKept() || next.DisplacedBy != rival.ID {
+				t.Errorf("%s: the catalog records %s", name, encode(next))
+			}
+		}
+	}
+}
+
+func TestWhichUpdatesMayDiscardHistory(t *testing.T) {
+	for _, c := range []struct {
+		from, to        int64 // seconds; 0 follows the machines' flags
+		autopilot, want bool
+	}{
+		{5, 5, false, false}, {5, 9, false, false}, {0, 0, false, false},
+		{5, 1, false, true}, {0, 9, false, true}, {5, 0, false, true}, {5, 5, true, true},
+	} {
+		req := &clusterspb.ClusterUpdateRequest{CompactionSeconds: &c.to, Autopilot: &c.autopilot}
+		if compactsMore(&Entry{Compaction: time.Duration(c.from) * time.Second}, req) != c.want {
+			t.Errorf("%+v: got the opposite", c)
+		}
+	}
+}

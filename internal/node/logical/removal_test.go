@@ -152,4 +152,107 @@ func TestRemovedSourceOfAMoveCanBeDrained(t *testing.T) {
 	if _, err := planDrain(guardOf("a").view(), copiesOf("up*"), req); err != nil {
 		t.Error(err)
 	}
+	req.Machine = "misspelled"
+	if _, err := planDrain(guardOf("a").view(), copiesOf("up*"), req); err == nil {
+		t.Error("an unknown machine can be drained")
+	}
+}
+
+// placed returns cluster 1 on the given machines. "ab>cd" is a move from a and b to c and d.
+func placed(p phase, machines string) *Entry {
+	from, to, moves := strings.Cut(machines, ">")
+	e := &Entry{ID: 1, Name: "shop", Port: 1, Phase: p, Machines: letters(from)}
+	if moves {
+		return e.movedTo(letters(to))
+	}
+	return e
+}
+
+// observationOf returns a catalog that has only e, with the survey of copiesOf.
+func observationOf(e *Entry, states string) *observation {
+	return &observation{view: viewOf(e), machines: copiesOf(states), upgraded: true, now: stepTime}
+}
+
+func TestActiveClusterBlocksOnlyHarmfulRemovals(t *testing.T) {
+	for _, c := range []struct{ machines, states, removable string }{
+		{"abc", "up* up* down* none", "cd"},
+		{"abc", "none down down down", "d"},
+		{"abc>abd", "up* up* up* none", ""},
+		{"abc>abd", "up* up* none up*", "c"},
+	} {
+		o := observationOf(placed(active, c.machines), c.states)
+		for _, s := range o.machines {
+			err := o.checkRemoval(o.sorted, s.name, s.err == nil)
+			if (err == nil) != strings.Contains(c.removable, s.name) {
+				t.Errorf("%+v: machine %s: %v", c, s.name, err)
+			}
+		}
+	}
+}
+
+// The third and the fourth machine have the name c. The third leaves: it is the old machine, or the
+// new one if the replacement is canceled.
+func TestReplacementKeepsEveryQuorum(t *testing.T) {
+	for _, c := range []struct {
+		phase                   phase
+		machines, states, stage string
+		allowed                 bool
+	}{
+		{active, "c", "none none up* none", "start", true},
+		{active, "abc", "up* up* up* up", "end", false},
+		{active, "abc", "up* up* down up*", "end", false},
+		{active, "abc", "up* down* none up", "end", false},
+		{active, "abc", "up* up* none up*", "end", true},
+		{active, "ab", "down down none none", "end", true},
+		{active, "abc", "up* up* up up*", "cancel", true},
+		{active, "abc", "up* down* up* none", "cancel", false},
+		{active, "abc", "up* up* up* none", "old release", true},
+		{active, "abc", "up* down* up* none", "old release", false},
+		{deleted, "abc", "files empty files empty", "end", false},
+		{deleted, "c", "none none files files", "end", true},
+		{deleted, "c", "files none files empty", "end", false},
+		{deleted, "c", "none none files up", "end", false},
+		{deleted, "c>c", "none none files files", "end", false},
+		{deleted, "c", "none none files empty", "cancel", false},
+		{deleted, "c", "none none empty empty", "cancel", true},
+		{deleted, "abc", "files files files empty", "cancel", true},
+	} {
+		o := observationOf(placed(c.phase, c.machines), c.states)
+		o.view = viewOf(o.entries[1], &Entry{Phase: active, Machines: letters("z")})
+		o.machines[3].name, o.upgraded = "c", c.stage != "old release"
+		leaving, old := store.Member{ID: 3, Name: "c", IsLearner: true}, o.machines[2]
+		if c.stage == "cancel" {
+			leaving.Replaces, old = 4, o.machines[3]
+		}
+		old.outgoing = true
+		g := RemovalGuard{
+			view: func() *view { return o.view }, upgraded: func() bool { return o.upgraded },
+			observe: func(context.Context, statusQuery) *observation { return o },
+		}
+		err := g.CheckReplacement(t.Context(), leaving, c.stage == "end" || c.stage == "cancel")
+		if (err == nil) != c.allowed {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+func TestDrainRequiresASpareMachine(t *testing.T) {
+	for _, c := range []struct {
+		machine, states string
+		allowed         bool
+		moving          int // the clusters for which a scale-down waits
+	}{
+		{"b", "up* up* none", true, 1}, {"c", "up* up* none", true, 0},
+		{"b", "up* up*", false, 0}, {"b", "up* up* down", false, 1},
+	} {
+		o := observationOf(placed(active, "ab"), c.states)
+		o.view = viewOf(o.entries[1], &Entry{Phase: active, Machines: letters("a")})
+		_, err := planDrain(o.view, o.machines, &clusterspb.ClusterDrainRequest{Machine: c.machine})
+		o.drained = []string{c.machine}
+		moving, stuck := o.remainingClusters(c.machine)
+		if (err == nil) != c.allowed || moving != c.moving ||
+			(stuck == nil) != (c.allowed || c.moving > 0) {
+			t.Errorf("%+v: %v; %d are moving (%v)", c, err, moving, stuck)
+		}
+	}
 }

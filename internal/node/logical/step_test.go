@@ -239,3 +239,58 @@ func TestSoleMemberIsIdleUntilAMachineReturns(t *testing.T) {
 		}
 	}
 }
+
+// The member on machine a is a follower, and is connected to voters on b and c.
+func TestMemberTakesTheStepsThatAreDue(t *testing.T) {
+	var e *Entry
+	var m *memberState
+	long := stepTime.Add(-time.Hour)
+	lead := func(preferred string) { m.role, m.preferred = replica.Leader, preferred }
+	unlist := func(machines string) { lead("a"); e.Machines = letters(machines) }
+	for name, c := range map[string]struct {
+		op     operation
+		due    bool
+		change func()
+	}{
+		"an election":   {checkStranded, false, func() { m.hasLeader = false }},
+		"a long outage": {checkStranded, true, func() { m.hasLeader, m.lastLeader = false, long }},
+		"no leader":     {admitClients, true, func() { m.hasLeader = false }},
+		"a password": {setRootPassword, true, func() {
+			e.Phase, e.RootHash = creating, []byte("hash")
+		}},
+		"a kept copy":      {keepCopy, true, func() { e.Phase = deleted }},
+		"a purged copy":    {keepCopy, false, func() { e.Phase = purged }},
+		"a first election": {campaign, true, func() { e.Phase, m.hasLeader = creating, false }},
+		"a first leader":   {campaign, false, func() { e.Phase = creating }},
+		"a later election": {campaign, false, func() { m.hasLeader = false }},
+		"a new preference": {transferLeadership, true, func() { lead("b") }},
+		"a manual move": {transferLeadership, false, func() {
+			lead("b")
+			m.preferredSince = long
+		}},
+		"a new connection": {transferLeadership, false, func() {
+			lead("b")
+			m.connectedSince[2] = stepTime
+		}},
+		"a missing voter":    {followWitness, false, func() { unlist("abcd") }},
+		"an unfinished move": {followWitness, false, func() { unlist("ab") }},
+		"a lost source": {removeMember, true, func() {
+			unlist("ab")
+			delete(m.connectedSince, 3)
+		}},
+		"an unused successor": {removeMember, true, func() {
+			m.table.Rows = append(m.table.Rows, store.Member{ID: 4, IsLearner: true, Replaces: 1})
+		}},
+	} {
+		e = placed(active, "abc")
+		m = &memberState{machine: "a", id: 1, role: replica.Follower, hasLeader: true}
+		m.runState = runState{preferred: "a", preferredSince: stepTime, lastLeader: stepTime}
+		m.table.Rows = []store.Member{{ID: 1, Name: "a"}, {ID: 2, Name: "b"}, {ID: 3, Name: "c"}}
+		m.recorded, m.connectedSince = m.table, map[group.MemberID]time.Time{2: long, 3: long}
+		c.change()
+		actions, _ := step(&stored{Entry: e}, m, stepTime)
+		if slices.ContainsFunc(actions, func(a action) bool { return a.op == c.op }) != c.due {
+			t.Errorf("%s: got %v", name, actions)
+		}
+	}
+}
