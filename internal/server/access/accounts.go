@@ -60,8 +60,7 @@ func (a *Accounts) readAuth(ctx context.Context, req *pb.InternalRaftRequest) (*
 	if err := a.authorizer.catchUp(ctx); err != nil {
 		return nil, err
 	}
-	table := a.authorizer.store.Auth()
-	who, err := a.authorizer.identifyBlocking(ctx, auth.CallerFrom(ctx), table)
+	who, table, err := a.authorizer.identifyBlocking(ctx, auth.CallerFrom(ctx))
 	if err != nil {
 		return nil, a.authorizer.reportDenial(ctx, err)
 	}
@@ -225,25 +224,11 @@ func (a *Authorizer) HashPassword(ctx context.Context, password string) ([]byte,
 	return a.passwords.Hash(ctx, password)
 }
 
-// precheck returns the errors of a check for the root role that are final. The write that follows
-// repeats the check and reports a denial.
-func (a *Accounts) precheck(ctx context.Context) error {
-	_, err := a.authorizer.AllowCaller(ctx, auth.CallerFrom(ctx), (*auth.State).RequireAdmin)
-	if MayBeStale(err) {
-		return nil
-	}
-	return a.authorizer.reportDenial(ctx, err)
-}
-
 // UserAdd adds a user.
 func (a *Accounts) UserAdd(
 	ctx context.Context, req *pb.AuthUserAddRequest,
 ) (*pb.AuthUserAddResponse, error) {
 	add := &pb.AuthUserAddRequest{Name: req.Name, Options: req.Options}
-	// Reject unauthorized callers before the expensive hash.
-	if err := a.precheck(ctx); err != nil {
-		return nil, err
-	}
 	if !req.Options.GetNoPassword() {
 		var err error
 		if add.HashedPassword, err = a.hash(ctx, req.Password); err != nil {
@@ -266,9 +251,6 @@ func (a *Accounts) UserChangePassword(
 	ctx context.Context, req *pb.AuthUserChangePasswordRequest,
 ) (*pb.AuthUserChangePasswordResponse, error) {
 	change := &pb.AuthUserChangePasswordRequest{Name: req.Name, HashedPassword: req.HashedPassword}
-	if err := a.precheck(ctx); err != nil {
-		return nil, err
-	}
 	if req.Password != "" {
 		var err error
 		if change.HashedPassword, err = a.rehash(ctx, req.Name, req.Password); err != nil {

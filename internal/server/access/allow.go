@@ -38,11 +38,10 @@ func (a *Authorizer) Allow(
 func (a *Authorizer) AllowCaller(
 	ctx context.Context, c auth.Caller, check func(*auth.State, auth.Identity) error,
 ) (Access, error) {
-	table := a.store.Auth()
+	who, table, err := a.identifyBlocking(ctx, c)
 	if !table.Enabled() {
 		return Access{authorizer: a}, nil
 	}
-	who, err := a.identifyBlocking(ctx, c, table)
 	if err == nil {
 		err = check(table, who)
 	}

@@ -160,26 +160,33 @@ func (a *Authorizer) UserOf(c auth.Caller) string {
 }
 
 // identifyBlocking is like identify, but may block to verify a password or JWT, or to let this
-// member catch up.
+// member catch up. Permissions must be checked against the returned state, which is never nil.
 func (a *Authorizer) identifyBlocking(
-	ctx context.Context, c auth.Caller, table *auth.State,
-) (auth.Identity, error) {
+	ctx context.Context, c auth.Caller,
+) (auth.Identity, *auth.State, error) {
+	table := a.store.Auth()
 	who, err := a.identify(c, table)
 	switch {
 	case !errors.Is(err, ErrSlow):
-		return who, err
 	case c.HasToken && a.isJWT(c.Token):
-		return a.jwt.Identify(c.Token)
+		who, err = a.jwt.Identify(c.Token)
 	case c.HasToken:
-		if err := a.catchUp(ctx); err != nil {
-			return auth.Identity{}, err
+		if err = a.catchUp(ctx); err != nil {
+			break
 		}
-		user, ok := a.simple.User(c.Token)
-		if !ok {
-			return auth.Identity{}, auth.ErrInvalidToken
+		table = a.store.Auth()
+		if who, err = a.identify(c, table); errors.Is(err, ErrSlow) {
+			err = auth.ErrInvalidToken
 		}
-		return auth.Identity{User: user, Revision: table.Revision()}, nil
+	default:
+		who, err = a.identifyByPassword(ctx, c, table)
 	}
+	return who, table, err
+}
+
+func (a *Authorizer) identifyByPassword(
+	ctx context.Context, c auth.Caller, table *auth.State,
+) (auth.Identity, error) {
 	hash, err := table.PasswordHash(c.User)
 	if err == nil {
 		err = a.passwords.CompareCached(ctx, c.User, hash, c.Password)

@@ -149,6 +149,20 @@ func TestLaggingMemberCatchesUpOnlyForANewToken(t *testing.T) {
 	}
 }
 
+func TestNewTokenDoesNotHaveARevokedRole(t *testing.T) {
+	a, s := newAuthorizer(t, false)
+	token := auth.NewTokenPrefix() + ".6"
+	grant := &pb.AuthUserGrantRoleRequest{User: "guest", Role: auth.Root}
+	s.apply(&pb.InternalRaftRequest{AuthUserGrantRole: grant})
+	a.catchUp = func(context.Context) error {
+		revoke := &pb.AuthUserRevokeRoleRequest{Name: "guest", Role: auth.Root}
+		s.apply(&pb.InternalRaftRequest{AuthUserRevokeRole: revoke})
+		a.Tokens().Apply([]auth.TokenChange{{Token: token, User: "guest"}})
+		return nil
+	}
+	expectError(t, a.RequireAdmin(withToken(t, token)), auth.ErrPermissionDenied)
+}
+
 func expectError(t *testing.T, got, want error) {
 	t.Helper()
 	if !errors.Is(got, want) {

@@ -18,8 +18,7 @@ func (a *Authorizer) Sign(
 	ctx context.Context, c auth.Caller, req proto.Message,
 ) (*pb.RequestHeader, error) {
 	for caughtUp := false; ; caughtUp = true {
-		table := a.store.Auth()
-		who, err := a.identifyBlocking(ctx, c, table)
+		who, table, err := a.identifyBlocking(ctx, c)
 		var by *pb.RequestHeader
 		if err == nil {
 			by, err = a.signAs(c, who, table, req)
