@@ -36,7 +36,8 @@ func (m *Monitor) runRepairs(ctx context.Context) {
 	for state := m.member.Store(); await(ctx, m.repairDue); {
 		backoff, logged := retry.Backoff{Min: m.cfg.ElectionTimeout / 4, Max: maxRepairBackoff}, ""
 		var leaderless time.Time // the first of the consecutive samples without a leader
-		began, report := time.Now(), m.cfg.Unrepairable
+		var failing time.Time    // the first failed repair of a database that cannot serve
+		report := m.cfg.Unrepairable
 		for ; state.Damage().Err != nil && ctx.Err() == nil; backoff.Wait(ctx) {
 			if m.recheck(ctx) {
 				continue
@@ -61,12 +62,14 @@ func (m *Monitor) runRepairs(ctx context.Context) {
 			if err == nil || ctx.Err() != nil {
 				break
 			}
-			if failure := state.Failure(); failure != nil && errors.Is(err, errUnsupported) {
+			switch failure := state.Failure(); {
+			case failure == nil:
+			case errors.Is(err, errUnsupported):
 				m.member.Fail(failure) // it is then replaced under a new ID
 				return
-			}
-			overdue := time.Since(began) > unrepairableTimeouts*m.cfg.ElectionTimeout
-			if failure := state.Failure(); failure != nil && overdue && report != nil {
+			case failing.IsZero():
+				failing = time.Now()
+			case report != nil && time.Since(failing) > unrepairableTimeouts*m.cfg.ElectionTimeout:
 				// The program may close the member, which waits for this goroutine.
 				go report(fmt.Errorf("%w; failed to repair the database: %w", failure, err))
 				report = nil

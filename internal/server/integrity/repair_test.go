@@ -134,6 +134,25 @@ func TestFailingRepairsStopOnlyAMemberThatCannotServe(t *testing.T) {
 	}
 }
 
+func TestEarlierCorruptionDoesNotShortenTheTimeForRepairs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, began := startCluster(t, corrupt, intact), time.Now()
+		m, reported := c[0], make(chan time.Time)
+		var failed time.Time
+		m.monitor.cfg.Automatic = func() bool { // called before each repair
+			if failed.IsZero() && time.Since(began) > time.Minute {
+				failed, m.failure = time.Now(), m.damage.Err
+			}
+			return true
+		}
+		m.monitor.cfg.Unrepairable = func(error) { reported <- time.Now() }
+		m.run(t, m.monitor.runRepairs, 0)
+		if at := <-reported; at.Sub(failed) < unrepairableTimeouts*electionTimeout {
+			t.Errorf("reported as unrepairable %v after the failure", at.Sub(failed))
+		}
+	})
+}
+
 func TestRepairWithoutPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for database, want := range map[condition]error{intact: nil, corrupt: errNoSource} {

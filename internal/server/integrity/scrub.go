@@ -94,7 +94,9 @@ func (m *Monitor) runLogRechecks(ctx context.Context) {
 		for pause := firstScrubDelay; m.LogDamage() != nil && retry.For(ctx, pause); {
 			began := time.Now()
 			p := &pacer{ctx: ctx, resumed: began}
+			scrubs.Add(1)
 			_ = m.ScrubLog(p.pace) // it records the result
+			scrubs.Add(-1)
 			pause = max(firstScrubDelay, 10*time.Since(began))
 		}
 	}
