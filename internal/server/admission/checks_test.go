@@ -83,13 +83,21 @@ func TestExhaustedMemoryAdmitsOnlyWritesThatFreeMemory(t *testing.T) {
 	deleteTo := func(end string) Request {
 		return Request{Message: &pb.DeleteRangeRequest{RangeEnd: []byte(end)}, Scan: true}
 	}
+	compactOr := func(failure *pb.RequestOp) Request {
+		r := putInTxn("compact_rev_key", nil)
+		r.Message.(*pb.TxnRequest).Failure = []*pb.RequestOp{failure}
+		return r
+	}
+	read := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: new(pb.RangeRequest)}}
+	write := putInTxn("a", nil).Message.(*pb.TxnRequest).Success[0]
 	for name, test := range map[string]struct {
 		request Request
 		want    error
 	}{
 		"put":                  {put(1), ErrOutOfMemory},
 		"transaction":          {putInTxn("a", nil), ErrOutOfMemory},
-		"compaction key":       {putInTxn("compact_rev_key", nil), nil},
+		"compaction key":       {compactOr(read), nil},
+		"or another key":       {compactOr(write), ErrOutOfMemory},
 		"large compaction key": {putInTxn("compact_rev_key", large), ErrOutOfMemory},
 		"delete of one key":    {deleteTo(""), nil},
 		"delete of many keys":  {deleteTo("z"), ErrDeleteTooLarge},

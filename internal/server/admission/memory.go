@@ -41,12 +41,17 @@ func (c *Cluster) admitGrowth(t *Ticket) error {
 		return nil
 	}
 	txn, _ := t.Message.(*pb.TxnRequest)
-	cost, ops := command.Cost(t.Message), txn.GetSuccess()
-	if cost == 0 || cost <= budget.SmallBytes && len(ops) == 1 &&
-		string(ops[0].GetRequestPut().GetKey()) == kubernetesCompactionKey {
+	if cost := command.Cost(t.Message); cost == 0 ||
+		cost <= budget.SmallBytes && putsOnlyCompactionKey(txn) {
 		return nil
 	}
 	return ErrWait
+}
+
+func putsOnlyCompactionKey(txn *pb.TxnRequest) bool {
+	ops := txn.GetSuccess()
+	return len(ops) == 1 && string(ops[0].GetRequestPut().GetKey()) == kubernetesCompactionKey &&
+		command.Cost(&pb.TxnRequest{Failure: txn.Failure}) == 0
 }
 
 func (c *Cluster) awaitGrowth(ctx context.Context, t *Ticket) error {
