@@ -309,6 +309,27 @@ func TestMoveDoesNotHideAFault(t *testing.T) {
 	}
 }
 
+func TestLogicalClusterThatCommitsNothingIsDegraded(t *testing.T) {
+	s, c := healthyStore("shop", "abc"), new(clusterspb.LogicalCluster)
+	s.Members[0].CommitStalled = true
+	if s.Describe(c); c.State != clusterspb.StateDegraded || len(c.Problems) != 1 {
+		t.Errorf("state %s, problems %q", c.State, c.Problems)
+	}
+}
+
+func TestStopLeavesAVoterWithoutTLSErrors(t *testing.T) {
+	for _, stopping := range []bool{false, true} {
+		s := healthyStore("", "abcde")
+		for i := range 3 {
+			s.Members[i].Observed = one(BadEndpoint, "the certificate has expired")
+		}
+		s.Members[3].Stopping = stopping
+		if got := CanStop(Facts{Root: s}, s.Members[4]); (got != nil) != stopping {
+			t.Errorf("d is stopping: %t; obstacles %v", stopping, got)
+		}
+	}
+}
+
 func TestTemporaryObstacles(t *testing.T) {
 	for _, c := range []struct {
 		members string

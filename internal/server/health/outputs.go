@@ -50,6 +50,9 @@ func (s Store) Describe(c *clusterspb.LogicalCluster) {
 	all, degraded := s.Findings(), false
 	for _, f := range all {
 		r := f.Code.row()
+		if f.Member == "" && f.Severity == Critical && s.hasLeader() {
+			c.Problems, degraded = append(c.Problems, f.Message), true
+		}
 		if f.Member == "" || f.Severity == Warning && !f.has(tenantsOwn) {
 			continue
 		}

@@ -81,7 +81,8 @@ func (s Store) obstacle(stops, stays func(Member) bool) (reason string, causes F
 		return f.Code == BadEndpoint && tlsFailure.MatchString(f.detail)
 	})
 	serves := func(m Member) bool { return m.votes() && len(rejecting.about(m)) == 0 }
-	if len(rejecting) > 0 && serves(target) && s.count(serves) == 1 {
+	keepsServing := func(m Member) bool { return serves(m) && stays(m) && !stops(m) }
+	if len(rejecting) > 0 && serves(target) && !s.any(keepsServing) {
 		return target.label() + " is the last voter to which clients can connect", rejecting
 	}
 	configurations := s.configurations()
