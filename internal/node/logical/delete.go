@@ -115,9 +115,8 @@ func (o *observation) undeletion(e *Entry) (*Entry, error) {
 	}
 	e, _ = tenant.Restrict(e, o.sorted)
 	// "kvorum recover" can restore the quorum from one copy.
-	mayHaveCopy := slices.ContainsFunc(o.machines, func(s *machineStatus) bool {
-		return e.isHeldBy(s.name) && !s.Clusters[e.ID].NoFiles
-	}) || len(unlisted(without(e.holders(), o.removed...), o.machines)) > 0
+	mayHaveCopy := len(o.possibleCopies(e)) > 0 ||
+		len(unlisted(without(e.holders(), o.removed...), o.machines)) > 0
 	switch other, _ := o.rival(e); {
 	case other != nil:
 		return nil, rejected("its name, port or TLS names are in use again: delete "+
@@ -129,6 +128,8 @@ func (o *observation) undeletion(e *Entry) (*Entry, error) {
 	case !mayHaveCopy:
 		return nil, rejected("no machine has a copy of its data: run \"kvorum cluster restore "+
 			"%x\", or create it with --from-snapshot", e.ID)
+	case e.Released: // another tenant may have had its port since then
+		return e.in(active), cmp.Or(o.checkFree(e), o.checkPortReuse(e, ""))
 	}
 	return e.in(active), o.checkFree(e)
 }

@@ -27,11 +27,25 @@ type RemovalGuard struct {
 	upgraded func() bool
 }
 
-// checkLost rejects the removal of a stopped machine whose data a cluster without a leader may
-// need.
+// mayNeedData reports whether an active cluster has no leader, and may have data on a machine.
+func (o *observation) mayNeedData(e *Entry, machine string) bool {
+	return e.Active() && !hasLeader(e, o.machines) && e.isHeldBy(machine)
+}
+
+// possibleCopies returns the members of the root that may have files of a deleted cluster.
+func (o *observation) possibleCopies(e *Entry) (names []string) {
+	for _, s := range o.machines {
+		if e.isHeldBy(s.name) && !s.Clusters[e.ID].NoFiles {
+			names = append(names, s.name)
+		}
+	}
+	return names
+}
+
+// checkLost rejects the removal of a stopped machine whose data a cluster may need.
 func (o *observation) checkLost(machine string) error {
 	for _, e := range o.sorted {
-		if e.Active() && !hasLeader(e, o.machines) && e.isHeldBy(machine) {
+		if o.mayNeedData(e, machine) {
 			return rejected("logical cluster %s has no leader, and may need the data of member "+
 				"%s: start the member or, if its data is lost, run \"kvorum recover --all\" on a "+
 				"stopped machine, or give up the cluster with \"kvorum cluster delete %[1]s\"",
@@ -46,10 +60,13 @@ func (o *observation) checkKept(entries []*Entry, machine string) error {
 	for _, e := range entries {
 		remaining := len(e.Machines) - len(unlisted(e.Machines, o.machines)) - 1
 		needed := e.MovingFrom != nil || !quorum.Reached(remaining, len(e.Machines), false)
-		if e.isKept() && e.isHeldBy(machine) && needed {
+		hasLastCopy := slices.Equal(o.possibleCopies(e), []string{machine})
+		if e.isKept() && e.isHeldBy(machine) && (needed || hasLastCopy) {
 			remedy := "run \"kvorum cluster drain " + machine + "\" while the cluster's " +
 				"machines and a spare one are running"
-			if !o.upgraded {
+			if !needed {
+				remedy = "undelete it and recover it from this last copy"
+			} else if !o.upgraded {
 				remedy = "undelete it and drain the member"
 			}
 			return rejected("deleted logical cluster %s cannot be undeleted without member %s: "+
@@ -194,7 +211,8 @@ func (o *observation) checkRemoval(entries []*Entry, machine string, running boo
 		switch {
 		case e.isHeldBy(machine) && o.needsCopying(e):
 			notCopied = errNotCopied(e)
-		case e.uses(machine) || hosted[e.ID].Member != nil:
+		case e.uses(machine), hosted[e.ID].Member != nil,
+			o.mayNeedData(e, machine) && !hosted[e.ID].NoFiles:
 			names = append(names, e.Name)
 		}
 	}

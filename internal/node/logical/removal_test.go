@@ -70,6 +70,7 @@ func TestDeletedClusterBlocksOnlyHarmfulRemovals(t *testing.T) {
 	for _, c := range []struct{ name, to, states, removable string }{
 		{"before a move", "", "files files files none", "cd"},
 		{"before a rebuild", "", "files files none none", "cd"},
+		{"the last copy", "", "empty empty files none", "abd"},
 		{"a failing rebuild", "a b c", "up* up* failing* none", "cd"},
 		{"an interrupted rebuild", "a b c", "up* up* down* none", "cd"},
 		{"unverified files", "a b c", "files files files none", "d"},
@@ -178,6 +179,7 @@ func TestActiveClusterBlocksOnlyHarmfulRemovals(t *testing.T) {
 		{"abc", "up* up* down* none", "cd"},
 		{"abc", "none down down down", "d"},
 		{"abc>abd", "up* up* up* none", ""},
+		{"a>b", "none none none", "c"},
 		{"abc>abd", "up* up* none up*", "c"},
 	} {
 		o := observationOf(placed(active, c.machines), c.states)

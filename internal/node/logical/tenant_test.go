@@ -59,6 +59,18 @@ func TestUndeleteRequiresACopy(t *testing.T) {
 	}
 }
 
+func TestUndeleteDoesNotTakeAReservedPort(t *testing.T) {
+	for _, released := range []bool{false, true} {
+		e := placed(deleted, "a")
+		e.Released = true
+		o := observationOf(e, "files")
+		o.view = viewOf(e, &Entry{ID: 5, Name: "b", Port: 1, Phase: deleted, Released: released})
+		if _, err := o.undeletion(e); (err == nil) != released {
+			t.Errorf("the port is released: %t; got %v", released, err)
+		}
+	}
+}
+
 func TestLeftBehindMachineServesOnlyKeptClusters(t *testing.T) {
 	kept := &Entry{ID: 2, Phase: active, Machines: []string{"a", "b", "c"}, FirstRevision: 5}
 	recovered := &Entry{ID: 3, Phase: active, Machines: kept.Machines}
