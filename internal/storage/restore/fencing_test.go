@@ -1,10 +1,16 @@
 package restore
 
 import (
+	"errors"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/replica/archive"
+	"github.com/kvorum/kvorum/replica/group"
+	"github.com/kvorum/kvorum/replica/witness"
 )
 
 func TestUnreachableWitnessIsNotReportedAsFenced(t *testing.T) {
@@ -15,4 +21,52 @@ func TestUnreachableWitnessIsNotReportedAsFenced(t *testing.T) {
 		len(plan.Warnings) != 1 {
 		t.Errorf("fenced: %t, warnings: %q, error: %v", f.WitnessFenced, plan.Warnings, err)
 	}
+}
+
+func TestWitnessDecidesBetweenRecoveries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, id := t.TempDir(), group.WitnessID(1)
+		must(t, witness.Provider{}.Create(t.Context(), 1, id, dir))
+		for i, c := range []struct {
+			Fencing
+			location string
+			want     error
+		}{
+			{Fencing{By: 1, Exclusive: true}, dir, nil},
+			{Fencing{By: 1, Exclusive: true, WitnessPath: dir}, "", nil},
+			{Fencing{By: 2, Exclusive: true}, dir, witnessctl.ErrFenced},
+			{Fencing{By: 2}, dir, nil},
+		} {
+			w := Witness{1, &store.WitnessSetting{ID: id, Location: c.location}}
+			c.AddWitness(Witness{}, w, w, Witness{1, new(store.WitnessSetting)})
+			err := c.fenceWitnesses(t.Context(), NewPlan())
+			if !errors.Is(err, c.want) || c.By == 1 && !c.WitnessFenced ||
+				c.Witnesses[1].Setting.ID != 0 || !hasOnly(c.describe(), dir) {
+				t.Errorf("recovery %d: %+v fences %q: %v", i, c.Fencing, c.describe(), err)
+			}
+		}
+	})
+}
+
+func TestArchiveFenceRequiresAHigherRevision(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		from, m := newArchive(t), bootstrap(t)
+		m.record(from, "old", twoPuts)
+		before, err := archive.Load(t.Context(), from)
+		must(t, err)
+		m.DataDir = "new"
+		for bump := range int64(2) {
+			j := &Job{
+				Plan: NewPlan(), Source: &Archive{Store: from}, Fencing: &Fencing{Archive: from},
+				Revisions: Revisions{Exact: true, Bump: bump},
+			}
+			failure := m.Create(t.Context(), j)
+			after, err := archive.Load(t.Context(), from)
+			must(t, err)
+			fenced, want := after.Objects > before.Objects, bump > 0
+			if (failure == nil) != want || fenced != want || len(j.Plan.Warnings) > 0 {
+				t.Errorf("bump %d: fenced: %t, %q, %v", bump, fenced, j.Plan.Warnings, failure)
+			}
+		}
+	})
 }

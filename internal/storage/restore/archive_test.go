@@ -1,0 +1,184 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/replica/archive"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// recorded implements archive.Source.
+type recorded stopped
+
+func (r recorded) KeepLog(group.Index) {}
+
+func (r recorded) Read(context.Context) (group.Index, error) {
+	return r.store.Position().Index, nil
+}
+
+func (r recorded) Applied() (group.Index, uint64) {
+	return r.store.Position().Index, uint64(r.store.Revision())
+}
+
+func (r recorded) Committed(first group.Index, size uint64) ([]*raftpb.Entry, error) {
+	return r.log.Entries(uint64(first), uint64(r.store.Position().Index)+1, size)
+}
+
+func (r recorded) View() (group.View, uint64, error) {
+	view, err := r.store.View()
+	return view, uint64(r.store.Revision()), err
+}
+
+func newArchive(t *testing.T) archive.Store {
+	s, err := archive.OpenDirectory(t.TempDir(), true)
+	must(t, err)
+	return s
+}
+
+// record archives a base snapshot, and then one entry every 2 seconds.
+func (m *testMember) record(to archive.Store, signs string, entries ...[]proto.Message) {
+	r := archive.New(archive.Config{
+		Store: to, Source: recorded(m.stopped), Group: fmt.Sprintf("%x", m.Identity().Cluster),
+		Signs:    func() []string { return strings.Fields(signs) },
+		Succeeds: func(archive.Mark) bool { return true }, Logger: slog.New(slog.DiscardHandler),
+	})
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, cancel := context.WithTimeout(m.t.Context(), 5*time.Minute)
+	defer cancel()
+	running.Go(func() { r.Follow(ctx) })
+	running.Go(func() { r.Record(ctx) })
+	for _, requests := range entries {
+		time.Sleep(2 * time.Second)
+		synctest.Wait()
+		m.write(requests...)
+	}
+	must(m.t, r.Wait(ctx, m.store.Position().Index))
+}
+
+var twoPuts = []proto.Message{put("key", "1"), put("key", "2")}
+
+func TestRestorePoint(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		from := newArchive(t)
+		early, late := time.Now().Add(3*time.Second), time.Now().Add(time.Hour)
+		bootstrap(t).record(from, "old", twoPuts, enableAuth)
+		for name, c := range map[string]struct {
+			point      archive.Point
+			atOrBefore bool
+			revision   int64  // 0 if the point is rejected
+			warning    string // empty for the latest state
+		}{
+			"no point":         {archive.Point{}, false, 3, ""},
+			"last revision":    {archive.Point{Label: 3}, false, 3, ""},
+			"earlier revision": {archive.Point{Label: 2}, false, 2, "full access"},
+			"future revision":  {archive.Point{Label: 4}, false, 0, ""},
+			"earlier time":     {archive.Point{Time: early}, true, 3, "full access"},
+			"future time":      {archive.Point{Time: late}, false, 0, ""},
+			"at or before":     {archive.Point{Time: late}, true, 3, ""},
+		} {
+			source := &Archive{Store: from, Point: c.point, AtOrBefore: c.atOrBefore}
+			j, latest := &Job{Plan: NewPlan(), Source: source}, c.warning == ""
+			s, estimateErr := j.Plan.Stores[0], j.Estimate(t.Context())
+			estimate, err := s.Revision, j.DryRun(t.Context(), options(vfs.NewMem(), "new"))
+			if c.revision == 0 {
+				if estimateErr == nil || !errors.As(err, new(datadir.Declined)) {
+					t.Errorf("%s: estimate: %v, dry run: %v", name, estimateErr, err)
+				}
+				continue
+			}
+			must(t, estimateErr, err)
+			if s.Revision != c.revision || c.point.Time != early && estimate != c.revision ||
+				s.Contents.Auth != latest || source.Latest != latest ||
+				!hasOnly(j.Plan.Warnings, c.warning) {
+				t.Errorf("%s: %+v, estimate %d, warnings %q", name, s, estimate, j.Plan.Warnings)
+			}
+		}
+	})
+}
+
+// Any other restore must exceed the revisions of the cluster that was restored before.
+func TestOnlyALateMemberReusesTheRevision(t *testing.T) {
+	for signs, incomplete := range map[string]bool{"a b": true, "a b c": false, "": false} {
+		synctest.Test(t, func(t *testing.T) {
+			from, m, before := newArchive(t), bootstrap(t), time.Now().Add(time.Second)
+			m.record(from, "old", twoPuts)
+			time.Sleep(time.Hour)
+			m.DataDir, m.Store = "new", options(m.Store.FS, "new")
+			must(t, m.Create(t.Context(), &Job{Plan: NewPlan(), Source: &Archive{Store: from}}))
+			m.open()
+			m.record(from, InstallationSign+"1 "+signs)
+			other := Member{Members: founders, Continues: 1}
+			for source, late := range map[*Archive]bool{
+				{Target: m.Member, Point: archive.Point{Label: 2}}:                incomplete,
+				{Target: m.Member, Point: archive.Point{Time: before}}:            incomplete,
+				{Target: m.Member, Point: archive.Point{Label: 3 + RevisionBump}}: false,
+				{Target: other, Point: archive.Point{Label: 2}}:                   false,
+				{Target: m.Member}: false,
+			} {
+				source.Store = from
+				got, err := source.Describe(t.Context())
+				if err != nil || (got.Highest.Revision == 3) != late {
+					t.Errorf("disks %q, state %v: got %+v, %v", signs, source.Point, got, err)
+				}
+			}
+		})
+	}
+}
+
+func TestChangesKeepPreviousValuesAcrossACompaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		from, m := newArchive(t), bootstrap(t)
+		m.write(put("key", "0"))
+		m.append(twoPuts...) // applied together with the next entry
+		m.record(from, "old", []proto.Message{
+			put("key", "3"), &pb.CompactionRequest{Revision: 5}, put("new", "4"),
+		})
+		catalog, err := archive.Load(t.Context(), from)
+		must(t, err)
+		for first, want := range map[int64]string{
+			2: "snapshot@2 0>1 1>2 2>3 >4", 3: "0>1 1>2 2>3 >4", 4: "1>2 2>3 >4", 7: "",
+		} {
+			var got []string
+			h := History{Archive: from, Catalog: catalog, FS: vfs.NewMem(), Dir: "history"}
+			h.OnSnapshot = func(revision int64, _ RangeFunc) error {
+				got = append(got, fmt.Sprint("snapshot@", revision))
+				return nil
+			}
+			next, err := h.Changes(t.Context(), first, nil, func(events []*mvccpb.Event) error {
+				for _, e := range events {
+					got = append(got, fmt.Sprintf("%s>%s", e.PrevKv.GetValue(), e.Kv.Value))
+				}
+				return nil
+			})
+			if err != nil || next != 7 || strings.Join(got, " ") != want {
+				t.Errorf("from %d: got %q, next %d, %v; want %q", first, got, next, err, want)
+			}
+		}
+	})
+}
+
+func TestLeanStateRejectsUnscannedEntries(t *testing.T) {
+	s := NewLeanState(options(vfs.NewMem(), "new"))
+	entries := []*raftpb.Entry{{Index: new(uint64(2))}, {Index: new(uint64(3))}}
+	must(t, s.Foresee(entries), s.check(entries))
+	entries = append(entries, &raftpb.Entry{Index: new(uint64(4))})
+	if err := s.Apply(entries); !errors.Is(err, errUnscannedEntry) {
+		t.Errorf("got %v", err)
+	}
+}
