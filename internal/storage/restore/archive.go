@@ -65,10 +65,11 @@ func (a *Archive) Describe(ctx context.Context) (Extent, error) {
 func (a *Archive) locate(c *archive.Catalog) (s selection) {
 	s.point = a.Point
 	for i, h := range c.Histories {
-		if i > 0 && i == len(c.Histories)-1 && a.awaitsTarget(h) {
+		if i > 0 && i == len(c.Histories)-1 && a.awaitsTarget(h, s.end) {
 			s.warnings = append(s.warnings, fmt.Sprintf("other members of this cluster have "+
 				"already started, and reached revision %d. To replace that cluster instead of "+
 				"completing it, choose a new --initial-cluster-token", h.Until.Label))
+			c = &archive.Catalog{Histories: c.Histories[:i]}
 			break
 		}
 		s.Highest.Raise(Highest{Revision: int64(h.Until.Label), Index: h.Until.Index})
@@ -97,10 +98,12 @@ func (a *Archive) locate(c *archive.Catalog) (s selection) {
 const InstallationSign = "installation-"
 
 // awaitsTarget reports whether h was written by the cluster that is being restored, before all of
-// its members had started. A late member must get the same revision as the others did.
-func (a *Archive) awaitsTarget(h *archive.History) bool {
+// its members had started. A late member must get the same revision as the others did. end is the
+// last state before h.
+func (a *Archive) awaitsTarget(h *archive.History, end archive.Mark) bool {
 	from, _ := h.From()
-	precedes := a.Point.Label != 0 && a.Point.Label < from.Label ||
+	keptRevision := a.Point.Label == from.Label && from.Label <= end.Label
+	precedes := a.Point.Label != 0 && (a.Point.Label < from.Label || keptRevision) ||
 		!a.Point.Time.IsZero() && a.Point.Time.Before(from.Time)
 	disks := slices.DeleteFunc(slices.Clone(h.Signs()), func(sign string) bool {
 		return strings.HasPrefix(sign, InstallationSign)

@@ -141,6 +141,27 @@ func TestOnlyALateMemberReusesTheRevision(t *testing.T) {
 	}
 }
 
+func TestLateMemberWithKeptRevisionsGetsTheSameState(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		from, m := newArchive(t), bootstrap(t)
+		m.record(from, "old", twoPuts)
+		time.Sleep(time.Hour)
+		restoreInto := func(dir string) (hash uint64) {
+			m.DataDir, m.Store = dir, options(m.Store.FS, dir)
+			source := &Archive{Store: from, Target: m.Member, Point: archive.Point{Label: 3}}
+			j := &Job{Plan: NewPlan(), Source: source, Revisions: Revisions{Exact: true}}
+			must(t, m.Create(t.Context(), j))
+			return j.Hash
+		}
+		first := restoreInto("first")
+		m.open()
+		m.record(from, "a b", enableAuth)
+		if late := restoreInto("late"); late != first {
+			t.Errorf("the hashes are %x and %x", first, late)
+		}
+	})
+}
+
 func TestChangesKeepPreviousValuesAcrossACompaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		from, m := newArchive(t), bootstrap(t)

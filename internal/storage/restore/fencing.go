@@ -56,17 +56,21 @@ func (f *Fencing) AddWitness(all ...Witness) {
 	}
 }
 
+func (w Witness) describe() string { return "the witness at " + w.Setting.Location }
+
+func (f *Fencing) describeArchive() string { return "the archive at " + f.Archive.String() }
+
 func (f *Fencing) describe() (fences []string) {
 	if f == nil {
 		return nil
 	}
 	for _, w := range f.Witnesses {
 		if w.Setting.ID != 0 {
-			fences = appendNew(fences, "the witness at "+w.Setting.Location)
+			fences = appendNew(fences, w.describe())
 		}
 	}
 	if f.Archive != nil {
-		fences = append(fences, "the archive at "+f.Archive.String())
+		fences = append(fences, f.describeArchive())
 	}
 	return fences
 }
@@ -105,6 +109,7 @@ func (f *Fencing) fenceWitnesses(ctx context.Context, p *Plan) error {
 			return err
 		case err != nil:
 			p.Warn("%s", textutil.OneLine(err.Error()))
+			p.dropFence(w.describe())
 		}
 		fenced, failed = fenced || w.Setting.ID != 0, failed || err != nil
 	}
@@ -119,5 +124,10 @@ func (f *Fencing) fenceArchive(ctx context.Context, p *Plan) {
 	if err := archive.Fence(ctx, f.Archive, uint64(p.Stores[0].NextRevision)); err != nil {
 		p.Warn("failed to fence the archive (%s): keep the former members down",
 			textutil.OneLine(err.Error()))
+		p.dropFence(f.describeArchive())
 	}
+}
+
+func (p *Plan) dropFence(failed string) {
+	p.Fences = slices.DeleteFunc(p.Fences, func(fence string) bool { return fence == failed })
 }

@@ -17,9 +17,10 @@ func TestUnreachableWitnessIsNotReportedAsFenced(t *testing.T) {
 	f, plan := &Fencing{By: 1}, NewPlan()
 	f.AddWitness(Witness{1, &store.WitnessSetting{ID: 2,
 		Location: filepath.Join(t.TempDir(), "gone")}})
+	plan.Fences = f.describe()
 	if err := f.fenceWitnesses(t.Context(), plan); err != nil || f.WitnessFenced ||
-		len(plan.Warnings) != 1 {
-		t.Errorf("fenced: %t, warnings: %q, error: %v", f.WitnessFenced, plan.Warnings, err)
+		len(plan.Warnings) != 1 || len(plan.Fences) > 0 {
+		t.Errorf("fenced: %t, plan: %+v, error: %v", f.WitnessFenced, plan, err)
 	}
 }
 

@@ -78,11 +78,12 @@ func (j *Job) CompareWithKept(fs vfs.FS, dataDir string) {
 // readEvidence reads j.Later. A copy that is unreadable must not prevent a recovery.
 func (j *Job) readEvidence(ctx context.Context, opts store.Options) (all []laterAuth, _ error) {
 	for _, other := range j.Later {
-		if found, err := other.latestAuth(ctx, opts); err != nil {
+		found, err := other.latestAuth(ctx, opts)
+		if err != nil {
 			j.Plan.Warn("%s", unknownChanges(err))
-		} else {
-			all = append(all, found)
+			found = laterAuth{reached: found.reached}
 		}
+		all = append(all, found)
 		if err := datadir.Clear(opts.FS, opts.Dir); err != nil {
 			return nil, err
 		}
