@@ -211,8 +211,15 @@ func (d *drill) restoreByMistake(command ...string) {
 func (d *drill) archivePoint() (flag string) {
 	d.awaitArchive()
 	d.backUpUnderLoad(func() {
+		began := time.Now()
 		retry.For(d.Ctx, pointMargin)
-		flag = "--at=" + time.Now().UTC().Format(time.RFC3339Nano)
+		point := time.Now()
+		d.awaitArchiveState(func(a memberspb.Archive) bool { return a.To.After(point) })
+		if d.disturbedSince(began) { // a restart gives its own time to unarchived writes
+			retry.For(d.Ctx, pointMargin)
+			point = time.Now()
+		}
+		flag = "--at=" + point.UTC().Format(time.RFC3339Nano)
 		retry.For(d.Ctx, pointMargin)
 	})
 	d.verifyArchive()
@@ -229,6 +236,10 @@ func (d *drill) verifyArchive() {
 // awaitArchive waits until the archive has every change. The clients must be stopped.
 func (d *drill) awaitArchive() {
 	retry.For(d.Ctx, pointMargin) // the lag has the same accuracy
+	d.awaitArchiveState(func(a memberspb.Archive) bool { return a.LagSeconds == 0 })
+}
+
+func (d *drill) awaitArchiveState(isCurrent func(memberspb.Archive) bool) {
 	for _, s := range d.stores {
 		d.await("the archive of "+s.name+" is current", func(ctx context.Context) error {
 			var states []memberspb.Archive
@@ -238,7 +249,7 @@ func (d *drill) awaitArchive() {
 					return err
 				}
 				a, _ := memberspb.ArchiveOf((*pb.StatusResponse)(status))
-				if a.Writes && !a.To.IsZero() && a.LagSeconds == 0 {
+				if a.Writes && !a.To.IsZero() && isCurrent(a) {
 					return nil
 				}
 				states = append(states, a)
