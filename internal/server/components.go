@@ -167,7 +167,7 @@ func (s *Server) newAutopilot() *autopilot.Pilot {
 		Quota: s.Space.Quota, OverQuota: s.Space.OverQuota, Propose: s.Requests.Propose,
 		ServeReport: s.Reports.ServeReport, Reports: s.Reports.Responses,
 		QuorumProgress: s.Cluster.QuorumProgress, Change: s.Cluster.Manager.Change,
-		HandOver: s.Cluster.HandOver,
+		HandOver: s.Cluster.HandOver, Ping: s.Witness.Ping,
 		UsesWitness: func() bool {
 			w := s.Witness.Status()
 			return w != nil && w.Engaged && s.Local.Leadership().Role == replica.Leader

@@ -11,7 +11,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // Enabled reports whether this member runs with autopilot, and therefore repairs its own files.
@@ -37,7 +39,7 @@ func (f *ownFiles) step(ctx context.Context) {
 	}
 	if damage := f.damage(); damage != "" {
 		// Until the others can take over, the open files may be the last copy of the data.
-		if err := f.assess(ctx, table).MayReplace(own); err != nil {
+		if err := f.mayStop(ctx, table, own); err != nil {
 			f.setBlocked(f.cfg.Name, fmt.Errorf("%s; the member keeps running, so that you can "+
 				"save a snapshot; %w", damage, err))
 		} else if f.damage() != "" {
@@ -59,6 +61,22 @@ func (f *ownFiles) step(ctx context.Context) {
 			f.cfg.Logger.Warn("autopilot will be off after a recovery", "error", err)
 		}
 	}
+}
+
+// mayStop is Cluster.MayReplace for this member. It still votes, so the leader's quorum does not
+// prove that the witness works.
+func (f *ownFiles) mayStop(ctx context.Context, table store.MemberTable, own store.Member) error {
+	c := f.assess(ctx, table)
+	if err := c.MayReplace(own); err != nil {
+		return err
+	}
+	others := slices.DeleteFunc(c.Healthy, func(id group.MemberID) bool { return id == own.ID })
+	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
+	defer cancel()
+	if !table.Config.IsQuorum(others...) && f.member.Ping(ctx, table.Config.Witness) != nil {
+		return fmt.Errorf("%w: the witness is unreachable: restore access to it", ErrNoQuorum)
+	}
+	return nil
 }
 
 func (f *ownFiles) stopForRepair(ctx context.Context, reason string) {

@@ -53,6 +53,8 @@ type Member struct {
 	QuorumProgress func(ctx context.Context) ([]core.Progress, error)
 	// UsesWitness reports whether the member leads with the vote of the witness.
 	UsesWitness func() bool
+	// Ping makes a round trip to a voter or the witness.
+	Ping func(ctx context.Context, id group.MemberID) error
 	// ServeReport answers the Reports of all members, which returns the JSON of those that respond.
 	ServeReport func(kind string, report func(query []byte) (any, error))
 	Reports     func(ctx context.Context, kind string) map[group.MemberID][]byte
