@@ -103,22 +103,28 @@ func TestPromotion(t *testing.T) {
 			{Member: 4, Match: 1000, Learner: true, Active: true, Replicating: true},
 		}
 	}
-	if c, due := promotion(table, 1, all(500)); due {
+	if c, due := promotion(table, 1, all(500), 0); due {
 		t.Errorf("far behind: %+v", c)
 	}
-	if c, due := promotion(table, 1, all(990)); !due ||
+	if c, due := promotion(table, 1, all(990), 0); !due ||
 		fmt.Sprint(c) != fmt.Sprint(Change{
 			If: 9, Promote: []group.MemberID{3}, Remove: []group.MemberID{2},
 		}) {
 		t.Errorf("caught up: %+v, %v", c, due)
 	}
 	table.Rows[2].Replaces = 7 // already removed
-	if c, due := promotion(table, 1, all(990)); !due || c.Remove != nil {
+	if c, due := promotion(table, 1, all(990), 0); !due || c.Remove != nil {
 		t.Errorf("no member to replace: %+v, %v", c, due)
 	}
 	table.Rows[2].Disk = "" // added, but not started
-	if c, due := promotion(table, 1, all(990)); due {
+	if c, due := promotion(table, 1, all(990), 0); due {
 		t.Errorf("not started: %+v", c)
+	}
+	table.Rows[2].Disk, table.Rows[3].Disk, table.Rows[3].AutoPromote = "d", "e", true
+	for round, want := range []group.MemberID{3, 4, 3} {
+		if c, due := promotion(table, 1, all(990), round); !due || c.Promote[0] != want {
+			t.Errorf("two learners, round %d: %+v, want member %s", round, c, want)
+		}
 	}
 }
 

@@ -23,7 +23,7 @@ const maxRemovalBackoff = 5 * time.Second
 func (k Manager) Reconcile(ctx context.Context) {
 	dead := deadMemberTracker{after: k.RemoveDeadAfter, floor: k.RemoveDeadFloor}
 	backoff := retry.Backoff{Min: k.Tick, Max: maxRemovalBackoff}
-	for k.awaitWork(ctx) {
+	for round := 0; k.awaitWork(ctx); round++ {
 		table := k.MemberTable()
 		if table.Config.IsJoint() {
 			continue
@@ -32,7 +32,7 @@ func (k Manager) Reconcile(ctx context.Context) {
 		if err != nil || leader != k.ID() {
 			continue
 		}
-		change, due := promotion(table, leader, all)
+		change, due := promotion(table, leader, all, round)
 		if !due {
 			if change, due = dead.removal(table, leader, all, time.Now()); !due {
 				backoff.Reset()
@@ -71,10 +71,12 @@ func (k Manager) awaitWork(ctx context.Context) bool {
 }
 
 // promotion returns the change that promotes an auto-promote learner that has caught up. If the
-// learner replaces a member, the same change removes that member.
+// learner replaces a member, the same change removes that member. Successive rounds rotate through
+// the learners, so that a rejected replacement does not block other promotions.
 func promotion(
-	t store.MemberTable, leader group.MemberID, all []core.Progress,
+	t store.MemberTable, leader group.MemberID, all []core.Progress, round int,
 ) (Change, bool) {
+	var due []Change
 	for _, m := range t.Rows {
 		if !m.IsLearner || !m.AutoPromote || m.Pending() || !core.CaughtUp(all, leader, m.ID) {
 			continue
@@ -83,9 +85,12 @@ func promotion(
 		if t.Config.Contains(m.Replaces) {
 			c.Remove = []group.MemberID{m.Replaces}
 		}
-		return c, true
+		due = append(due, c)
 	}
-	return Change{}, false
+	if len(due) == 0 {
+		return Change{}, false
+	}
+	return due[round%len(due)], true
 }
 
 // deadMemberTracker records since when each voter has been unresponsive.
