@@ -95,6 +95,10 @@ func TestR44Plan(t *testing.T) {
 		},
 		"repeated grant": {func(c *Cluster, _ *Request) { addLearner(c, 3, "") }, 4, nil},
 		"learner wiped":  {func(c *Cluster, _ *Request) { addLearner(c, 3, "d") }, newID, nil},
+		"learner unmounted": {func(c *Cluster, r *Request) {
+			addLearner(c, 3, "d")
+			c.State.Last, r.Location.DataMount = store.Replacement{Old: 3, New: 4}, "/"
+		}, 0, ErrMismatch},
 		"learner failed before it published": {func(c *Cluster, r *Request) {
 			addLearner(c, 3, "")
 			r.Empty, r.Member = false, 4

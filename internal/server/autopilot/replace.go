@@ -123,6 +123,9 @@ func (c Cluster) checkIdentity(old store.Member, r Request) error {
 		return mismatch("it is named %q: start it with --name %q", r.Name, old.Name)
 	}
 	was, known := c.State.Location(old.ID)
+	if !known && old.ID == c.State.Last.New { // it records its own location after its promotion
+		was, known = c.State.Location(c.State.Last.Old)
+	}
 	switch now := r.Location; {
 	case !known:
 	case was.DataDir != now.DataDir:
