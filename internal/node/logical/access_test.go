@@ -85,6 +85,21 @@ func TestWiderAccessRequiresAuthenticationInTheRoot(t *testing.T) {
 	}
 }
 
+func TestInPlaceRestoreStaysClosed(t *testing.T) {
+	for name, e := range map[string]*Entry{
+		"in place": {Origin: 2},
+		"copy":     {},
+		"names":    {Origin: 2, ClientNames: letters("x")},
+		"password": {Origin: 2, RootHash: []byte("x")},
+	} {
+		for i, hadAuth := range []bool{false, true, false} {
+			if e.keepClosed(hadAuth); e.MustBeClosed != (i > 0 && name == "in place") {
+				t.Errorf("%s, call %d: MustBeClosed is %t", name, i, e.MustBeClosed)
+			}
+		}
+	}
+}
+
 func TestForbiddenOpenClusterIsNeverActivated(t *testing.T) {
 	for _, c := range []struct {
 		forbidden bool

@@ -124,6 +124,7 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 		Highest: restore.Highest{Revision: tenant.RevisionFloor()},
 		Review: func(l *restore.Loaded) error { // in place, MustBeClosed applies instead
 			opens := l.Reopens && !l.Store.Auth().Enabled() && !from.InPlace
+			c.draft.keepClosed(l.Reopens)
 			return bypass{passwords: opens}.check(admin)
 		},
 	}
@@ -292,9 +293,17 @@ func (c *creation) inherit(ctx context.Context) error {
 		e.Replaces = old.ID
 		mayBeClosed = !isOpen(old, c.roster.survey(ctx, statusQuery{Cluster: old.ID}, nil))
 	}
-	e.MustBeClosed = mayBeClosed && len(e.ClientNames) == 0 && req.RootPassword == ""
+	e.keepClosed(mayBeClosed && req.RootPassword == "")
 	c.draft = e
 	return nil
+}
+
+// keepClosed sets MustBeClosed in the draft of an in-place restore, if the tenant may have had
+// authentication, and nothing else closes the new cluster.
+func (e *Entry) keepClosed(hadAuth bool) {
+	if hadAuth && e.Origin != 0 && len(e.ClientNames) == 0 && e.RootHash == nil {
+		e.MustBeClosed = true
+	}
 }
 
 // whyClosed returns the reason for MustBeClosed, with a remedy.
