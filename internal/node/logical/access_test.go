@@ -143,6 +143,16 @@ func TestPortOfADeletedClusterIsReserved(t *testing.T) {
 	}
 }
 
+func TestClusterWithAnInheritedPortCanBeRestored(t *testing.T) {
+	for _, p := range []phase{active, deleted} {
+		v := viewOf(&Entry{ID: 2, Name: "old", Phase: purged, Port: 1},
+			&Entry{ID: 3, Name: "copy", Phase: p, Port: 1})
+		if err := v.checkPortReuse(&Entry{Name: "copy", Port: 1}, "3"); err != nil {
+			t.Errorf("%s: %v", p, err)
+		}
+	}
+}
+
 func TestPeerDismissesOnlyOutdatedMembers(t *testing.T) {
 	for name, c := range map[string]struct {
 		e            *Entry

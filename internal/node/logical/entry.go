@@ -463,11 +463,14 @@ func (v *view) checkFree(e *Entry) error {
 }
 
 // checkPortReuse rejects the port of a deleted cluster, whose clients would reach e, unless e has
-// that cluster's name or is restored from it.
+// that cluster's name or is restored from it. Only the port's latest owner counts, because it has
+// taken over the clients of the earlier ones.
 func (v *view) checkPortReuse(e *Entry, source string) error {
 	for _, old := range v.sorted {
-		if e.Port != 0 && old.Port == e.Port && !old.live() && !old.Released &&
-			old.Name != e.Name && !old.matches(source) {
+		if e.Port != 0 && old.Port == e.Port && !old.Released {
+			if old.live() || old.Name == e.Name || old.matches(source) {
+				return nil // checkFree rejects the port of a live rival
+			}
 			return exists("clients of deleted logical cluster %s may still use port %d: choose "+
 				"another port, or run \"kvorum cluster delete %x --release-names\"", old.Name,
 				e.Port, old.ID)
