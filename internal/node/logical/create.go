@@ -39,6 +39,8 @@ type creation struct {
 	shown rateLimit
 	// plan is that of the restore, if there is one.
 	plan restore.Plan
+	// restoredBytes is the size of the database that has been restored from an archive, or 0.
+	restoredBytes int64
 	// warnings are those of the last placement.
 	warnings []string
 }
@@ -199,7 +201,7 @@ func (c *creation) place(ctx context.Context, v *view) (*Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := newPlanner(v, machines, &e, c.req.SnapshotBytes)
+	p := c.plannerFor(v, machines, &e)
 	p.allowsDown = c.req.Restore != nil && c.root.Local.FeatureLevel() >= machinesLevel
 	replicas, root := DefaultReplicas, c.root
 	if n := len(root.Local.Members()); n == 1 || n == 2 && root.Witness.Exists() {
@@ -226,6 +228,17 @@ func (c *creation) place(ctx context.Context, v *view) (*Entry, error) {
 		}
 	}
 	return &e, p.deferDown(&e)
+}
+
+// plannerFor returns the planner for the new cluster. Restored data is already on this machine's
+// disk, so it must not count twice.
+func (c *creation) plannerFor(v *view, machines []*machineStatus, e *Entry) *planner {
+	for _, s := range machines {
+		if s.name == c.name && s.Capacity != nil && s.Capacity.DiskBytes != nil {
+			*s.Capacity.DiskBytes += c.restoredBytes
+		}
+	}
+	return newPlanner(v, machines, e, max(c.req.GetSnapshotBytes(), c.restoredBytes))
 }
 
 // reservePort tests e.Port on all machines, or sets it to a port that passes the test.

@@ -123,6 +123,7 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 		},
 		Highest: restore.Highest{Revision: tenant.RevisionFloor()},
 		Review: func(l *restore.Loaded) error { // in place, MustBeClosed applies instead
+			c.restoredBytes = l.Store.SizeBytes()
 			opens := l.Reopens && !l.Store.Auth().Enabled() && !from.InPlace
 			c.draft.keepClosed(l.Reopens)
 			return bypass{passwords: opens}.check(admin)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/replica/group"
@@ -33,6 +34,18 @@ func TestTenantOutlastsItsClusters(t *testing.T) {
 	owner := &Entry{ID: 5, Phase: active, ClientNames: []string{"fresh"}}
 	if e, warning := tenant.Restrict(first, []*Entry{owner}); e != first || warning == "" {
 		t.Errorf("next to the earlier owner of its name: %v, %q", e.ClientNames, warning)
+	}
+}
+
+func TestRestoreRequiresDiskSpaceForItsData(t *testing.T) {
+	c := &creation{service: &service{env: env{name: "a"}}, restoredBytes: 1 << 30}
+	var machines []*machineStatus
+	for _, name := range letters("ab") {
+		free := &clusterspb.MachineCapacity{DiskBytes: new(int64(100 << 20))}
+		machines = append(machines, &machineStatus{name: name, Capacity: free})
+	}
+	if p := c.plannerFor(viewOf(), machines, new(Entry)); !p.usable("a") || p.usable("b") {
+		t.Errorf("the excluded machines are %v", p.excluded)
 	}
 }
 
