@@ -333,6 +333,13 @@ func (s *Survey) readDirectory(source *Source, path string) error {
 		return usage.Errorf("%s belongs to a member that has not completed its migration from "+
 			"etcd: %s", path, forceNewAdvice)
 	}
+	// The identity in a copy names the Raft log of the original, which no lock protects.
+	if o, recorded := s.options, dir.Identity.LogDir; o.Rehearsal && path == o.DataDir &&
+		recorded != "" && recorded != o.LogDir {
+		return usage.Errorf("the rehearsal would overwrite the Raft log in %s, which may be the "+
+			"original's: copy that directory to the same path on another machine, and rehearse "+
+			"there with --wal-dir %[1]s", recorded)
+	}
 	r := inspect.Check(dir)
 	source.Name, source.ID = cmp.Or(r.Name, source.Name, r.Member), r.Member
 	if !s.sameCluster(r.Cluster, source) {
