@@ -335,6 +335,9 @@ func (c *conflictCommand) setRootAside(
 	out io.Writer, r *conflictResult, id datadir.Identity, members []*pb.Member,
 ) (err error) {
 	side := sideOf(r.Sides, c.keep)
+	if err := datadir.MarkUnconfirmed(vfs.Default, c.dataDir); err != nil {
+		return err
+	}
 	name := "conflict-" + time.Now().UTC().Format("20060102T150405Z")
 	if r.SetAside, err = datadir.Keep(vfs.Default, c.dataDir, id.LogDir, name); err != nil {
 		return err

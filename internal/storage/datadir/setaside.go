@@ -47,10 +47,8 @@ func SetAside(fs vfs.FS, path, walDir string, all bool, now time.Time) (kept str
 	}
 	defer chownLike(fs, path, path, keptDir, lockFile, "member")
 	name := fs.PathBase(kept)
-	marker := fs.PathJoin(path, ClustersDir, UnconfirmedFile)
-	if d.hasClusters() && !all && absent(fs, marker) {
-		err = durable.Replace(fs, marker, strings.NewReader(""))
-		chownLike(fs, path, fs.PathDir(marker), UnconfirmedFile)
+	if !all {
+		err = MarkUnconfirmed(fs, path)
 	}
 	if err == nil && hasRoot {
 		_, err = Keep(fs, path, walDir, name)
@@ -65,6 +63,16 @@ func SetAside(fs vfs.FS, path, walDir string, all bool, now time.Time) (kept str
 		err = d.keepClusters(name)
 	}
 	return kept, err
+}
+
+// MarkUnconfirmed creates UnconfirmedFile if the data directory holds logical clusters.
+func MarkUnconfirmed(fs vfs.FS, path string) error {
+	marker := fs.PathJoin(path, ClustersDir, UnconfirmedFile)
+	if !flat(fs, path).hasClusters() || !absent(fs, marker) {
+		return nil
+	}
+	defer chownLike(fs, path, fs.PathDir(marker), UnconfirmedFile)
+	return durable.Replace(fs, marker, strings.NewReader(""))
 }
 
 // LastSetAside returns the location of the files that SetAside has moved last, or "".
