@@ -244,6 +244,9 @@ func (c *conflictCommand) setAside(
 		return usage.Errorf("the data in %s has already been moved to %s: let the member rejoin",
 			c.dataDir, kept[len(kept)-1].Paths[0])
 	}
+	if err := checkClustersStopped(c.dataDir); err != nil {
+		return err
+	}
 	dir, err := inspect.OpenStopped(c.dataDir)
 	if err != nil {
 		return err

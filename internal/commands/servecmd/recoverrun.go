@@ -82,6 +82,12 @@ func (c *recoverCommand) inspect(member *node.Config) (survey *recovery.Survey, 
 	if survey, err = recovery.Inspect(c.Cmd.Context(), o); err != nil {
 		return nil, err
 	}
+	if c.Cluster != "" && !o.MayRun { // --from overrides a copy that could not be inspected
+		if err := checkClustersStopped(o.DataDir); err != nil {
+			survey.Close()
+			return nil, err
+		}
+	}
 	name, urls := survey.Self()
 	cfg.Name, cfg.InitialCluster = name, map[string][]string{name: urls}
 	return survey, nil

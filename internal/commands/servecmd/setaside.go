@@ -159,15 +159,8 @@ func (c *setAsideCommand) request() (r setAsideResult, err error) {
 
 func (c *setAsideCommand) move(ctx context.Context) (r setAsideResult, err error) {
 	copies, err := recovery.Copies(c.dataDir)
-	if err = cmp.Or(err, c.checkRoot()); err != nil {
+	if err = cmp.Or(err, c.checkRoot(), checkClustersStopped(c.dataDir)); err != nil {
 		return r, err
-	}
-	for _, e := range copies { // they run even while the root's member waits, without its lock
-		if lock, err := datadir.LockToRead(e.Dir); errors.Is(err, datadir.ErrInUse) {
-			return r, err
-		} else if err == nil {
-			_ = lock.Close()
-		}
 	}
 	r.DataDir, r.Plan = c.dataDir, c.plan(copies)
 	if !c.atRestart { // a member that is starting prints no plan
@@ -196,6 +189,20 @@ func (c *setAsideCommand) plan(copies []recovery.Copy) *restore.Plan {
 		add(e.Name, e.Dir, c.all)
 	}
 	return p
+}
+
+// checkClustersStopped rejects a machine whose logical clusters are running. They run even while
+// the root's member waits, without its lock.
+func checkClustersStopped(dataDir string) error {
+	copies, _ := recovery.Copies(dataDir) // planning reports an unreadable directory
+	for _, e := range copies {
+		if lock, err := datadir.LockToRead(e.Dir); errors.Is(err, datadir.ErrInUse) {
+			return usage.Errorf("data directory %s: %w: stop the member first", dataDir, err)
+		} else if err == nil {
+			_ = lock.Close()
+		}
+	}
+	return nil
 }
 
 // checkRoot rejects the directories of other programs, and a wrong --wal-dir.
