@@ -64,7 +64,7 @@ type Source struct {
 	// Time is the latest point in time in the archive.
 	Time time.Time `json:"time,omitzero"`
 
-	voter, remote, hasQuorum bool
+	voter, remote, hasQuorum, isArchive bool
 	// cannotRestart is set if a running member has found corruption in its Raft log.
 	cannotRestart bool
 	history       *history.History // nil if unknown
@@ -552,6 +552,7 @@ func waitingMember(
 func (s *Survey) addArchive(ctx context.Context) {
 	from := s.options.Archive
 	source := &Source{Name: ArchiveName, Location: from.String(), State: Restorable}
+	source.isArchive = true // a member can have the same name
 	s.Sources = append(s.Sources, source)
 	catalog, err := archive.Load(ctx, from)
 	if err == nil {

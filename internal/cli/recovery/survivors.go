@@ -137,7 +137,7 @@ func (c Clusters) recoverOne(ctx context.Context, root *Survey, e *logical.Entry
 func (s *Survey) surveyCluster(ctx context.Context, e *logical.Entry, withArchive bool) *Survey {
 	out := &Survey{ClusterID: strconv.FormatUint(e.ID, 16), options: s.options, logical: true}
 	for _, machine := range s.Sources {
-		if machine.Name != ArchiveName {
+		if !machine.isArchive {
 			out.addCopy(machine, e)
 		}
 	}
