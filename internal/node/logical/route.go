@@ -135,7 +135,7 @@ func (l *rateLimit) allow() bool {
 	return l.last.Swap(now) != now
 }
 
-// routedConns holds the TLS connections that have been routed, so that they are closed once the
+// routedConns holds the connections that have been routed, so that they are closed once the
 // catalog routes them elsewhere. That happens if a cluster's names change, and if a machine whose
 // copy of the catalog was outdated has routed a tenant to the root.
 type routedConns struct {
@@ -146,31 +146,57 @@ type routedConns struct {
 // routedConn is a connection to the port of one cluster that has selected another or the same. The
 // ID of the root is 0.
 type routedConn struct {
-	weak.Pointer[tls.Conn]
+	secure         weak.Pointer[tls.Conn]
+	plain          weak.Pointer[net.TCPConn] // set only without TLS
 	port, selected uint64
+}
+
+func newRoutedConn(conn net.Conn, port uint64) routedConn {
+	switch c := conn.(type) {
+	case *tls.Conn:
+		return routedConn{secure: weak.Make(c), port: port}
+	case *net.TCPConn:
+		return routedConn{plain: weak.Make(c), port: port}
+	case interface{ NetConn() net.Conn }:
+		return newRoutedConn(c.NetConn(), port)
+	}
+	return routedConn{}
+}
+
+// socket returns the connection below TLS, whose Close does not wait for the client. It returns nil
+// after garbage collection.
+func (r routedConn) socket() net.Conn {
+	if conn := r.secure.Value(); conn != nil {
+		return conn.NetConn()
+	}
+	if conn := r.plain.Value(); conn != nil {
+		return conn
+	}
+	return nil
 }
 
 // add records a connection until it is garbage collected. It returns the view by which to route it.
 func (c *routedConns) add(conn net.Conn, port uint64, current func() *view) *view {
-	secure, ok := conn.(*tls.Conn)
-	if !ok {
-		return current()
-	}
 	c.mu.Lock() // so that a newer view finds the connection
 	defer c.mu.Unlock()
 	if len(c.all) == cap(c.all) {
-		c.all = slices.DeleteFunc(c.all, func(r routedConn) bool { return r.Value() == nil })
+		c.all = slices.DeleteFunc(c.all, func(r routedConn) bool { return r.socket() == nil })
 		c.all = slices.Grow(c.all, len(c.all))
 	}
-	v := current()
-	if id, ok := v.selectedID(port, secure); ok {
-		c.all = append(c.all, routedConn{weak.Make(secure), port, id})
+	v, r := current(), newRoutedConn(conn, port)
+	if id, ok := v.selectedID(r); ok {
+		r.selected = id
+		c.all = append(c.all, r)
 	}
 	return v
 }
 
-func (v *view) selectedID(port uint64, conn *tls.Conn) (id uint64, ok bool) {
-	e, err := v.selection(v.entries[port], new(conn.ConnectionState()))
+func (v *view) selectedID(r routedConn) (id uint64, ok bool) {
+	var state *tls.ConnectionState
+	if conn := r.secure.Value(); conn != nil {
+		state = new(conn.ConnectionState())
+	}
+	e, err := v.selection(v.entries[r.port], state)
 	if e != nil {
 		id = e.ID
 	}
@@ -182,14 +208,14 @@ func (c *routedConns) closeMisrouted(v *view) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.all = slices.DeleteFunc(c.all, func(r routedConn) bool {
-		conn := r.Value()
+		conn := r.socket()
 		if conn == nil {
 			return true
 		}
-		if id, ok := v.selectedID(r.port, conn); ok && id == r.selected {
+		if id, ok := v.selectedID(r); ok && id == r.selected {
 			return false
 		}
-		_ = conn.NetConn().Close() // unlike conn.Close, it does not wait for the client
+		_ = conn.Close()
 		return true
 	})
 }

@@ -93,3 +93,25 @@ func TestSetAsideHoldsClientsUntilTheCatalogArrives(t *testing.T) {
 		m.Close()
 	}
 }
+
+func TestClientNamesEndAConnectionWithoutTLS(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	conn, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	var routed routedConns
+	e := placed(active, "a")
+	routed.add(conn, e.ID, func() *view { return viewOf(e) })
+	for _, e.ClientNames = range [][]string{nil, {"app"}} {
+		routed.closeMisrouted(viewOf(e))
+		if err := conn.SetDeadline(time.Time{}); (err != nil) != (e.ClientNames != nil) {
+			t.Errorf("client names %q: %v", e.ClientNames, err)
+		}
+	}
+}
