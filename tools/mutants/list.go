@@ -86,7 +86,7 @@ var mutants = []mutant{
 		name: "open-root-resets-password", rule: "R73",
 		mistake: "any client of an open root resets an archived tenant's password",
 		file:    "internal/node/logical/access.go",
-		from:    "resets.check(root.Local.AuthEnabled())",
+		from:    "resets.check(root.Auth.IsAdmin(ctx))",
 		to:      "resets.check(true)",
 		pkg:     "internal/node/logical", tests: "TestRestoresDoNotOpenAccess",
 	},

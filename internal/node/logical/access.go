@@ -127,7 +127,7 @@ func (s *service) checkNames(ctx context.Context, e *Entry) error {
 // checkClientNames decides on a change of the certificates that a cluster admits.
 func (s *service) checkClientNames(ctx context.Context, e, next *Entry) error {
 	widens := next.admitsMoreThan(e)
-	err := bypass{certificates: widens}.check(s.root.Local.AuthEnabled())
+	err := bypass{certificates: widens}.check(s.root.Auth.IsAdmin(ctx))
 	if err != nil || !widens || len(next.ClientNames) > 0 || !s.forbidsOpen(ctx) {
 		return err
 	}
@@ -145,7 +145,7 @@ func (c *creation) planAccess(ctx context.Context) (err error) {
 	switch password := c.req.RootPassword; {
 	case len(password) > maxPasswordBytes:
 		return invalid("the root password is too long: use at most %d bytes", maxPasswordBytes)
-	case resets.check(root.Local.AuthEnabled()) != nil:
+	case resets.check(root.Auth.IsAdmin(ctx)) != nil:
 		return rejected("a new root password would give any client of the root access to the " +
 			"archived data: enable authentication in the root, or omit the password")
 	case password != "":

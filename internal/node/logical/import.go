@@ -106,7 +106,7 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 			"--client-name, or any client could read the restored data", source.Name,
 			strings.Join(names, ", "))
 	}
-	admin := c.root.Local.AuthEnabled()
+	admin := c.root.Auth.IsAdmin(ctx)
 	if err := (bypass{certificates: c.draft.admitsMoreThan(tenant[0])}).check(admin); err != nil {
 		return err
 	}

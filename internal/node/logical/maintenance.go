@@ -86,12 +86,12 @@ func (s *service) Metrics(
 func (s *service) operate(
 	ctx context.Context, name, machine string, task maintenance, operation string, arguments ...any,
 ) (result maintenanceResult, err error) {
-	task.Authenticated = s.root.Local.AuthEnabled() // before the check that it refers to
 	end, err := s.begin(ctx, operation, append([]any{"name", name}, arguments...)...)
 	if err != nil {
 		return result, err
 	}
 	defer end(&err)
+	task.Authenticated = s.root.Auth.IsAdmin(ctx)
 	e, err := s.catalog.view().find(name, active)
 	if err != nil {
 		return result, err

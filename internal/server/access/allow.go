@@ -89,6 +89,13 @@ func (a *Authorizer) RequireAdmin(ctx context.Context) error {
 	return err
 }
 
+// IsAdmin reports whether the caller has authenticated as a user with the root role. Unlike
+// RequireAdmin, it accepts nobody while authentication is disabled.
+func (a *Authorizer) IsAdmin(ctx context.Context) bool {
+	who, table, err := a.identifyBlocking(ctx, auth.CallerFrom(ctx))
+	return err == nil && table.Enabled() && table.RequireAdmin(who) == nil
+}
+
 // MayReadLeases requires read permission on the keys of all leases, as etcd does.
 func (a *Authorizer) MayReadLeases(table *auth.State, who auth.Identity) error {
 	if err := table.RequireUser(who); err != nil || table.RequireAdmin(who) == nil {

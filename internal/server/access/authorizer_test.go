@@ -163,6 +163,19 @@ func TestNewTokenDoesNotHaveARevokedRole(t *testing.T) {
 	expectError(t, a.RequireAdmin(withToken(t, token)), auth.ErrPermissionDenied)
 }
 
+func TestOnlyAnAuthenticatedRootIsAnAdministrator(t *testing.T) {
+	a, s := newAuthorizer(t, true)
+	isAdmin := func(name string) bool {
+		return a.IsAdmin(auth.WithCaller(t.Context(), auth.Caller{CommonName: name}))
+	}
+	if !isAdmin(auth.Root) || isAdmin("guest") || isAdmin("") {
+		t.Error("root must be the only administrator")
+	}
+	if s.apply(&pb.InternalRaftRequest{AuthDisable: &pb.AuthDisableRequest{}}); isAdmin(auth.Root) {
+		t.Error("there is an administrator without authentication")
+	}
+}
+
 func expectError(t *testing.T, got, want error) {
 	t.Helper()
 	if !errors.Is(got, want) {

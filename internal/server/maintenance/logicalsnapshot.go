@@ -50,7 +50,7 @@ func (s *Snapshots) logicalSnapshot(ctx context.Context, id string, send snapsho
 		return status.Errorf(codes.InvalidArgument, "%.20q is not a logical cluster here", id)
 	}
 	req := hostedRequest{
-		Cluster: cluster, Authenticated: s.Local.AuthEnabled(),
+		Cluster: cluster, Authenticated: s.Auth.IsAdmin(ctx),
 		Stale: len(metadata.ValueFromIncomingContext(ctx, SnapshotStaleKey)) > 0,
 	}
 	begun := false
