@@ -101,9 +101,10 @@ const InstallationSign = "installation-"
 // its members had started. A late member must get the same revision as the others did. end is the
 // last state before h.
 func (a *Archive) awaitsTarget(h *archive.History, end archive.Mark) bool {
-	from, _ := h.From()
+	from, hasBase := h.From() // logs are archived while the first base snapshot is uploaded
 	keptRevision := a.Point.Label == from.Label && from.Label <= end.Label
-	precedes := a.Point.Label != 0 && (a.Point.Label < from.Label || keptRevision) ||
+	precedes := !hasBase && a.Point != (archive.Point{}) ||
+		a.Point.Label != 0 && (a.Point.Label < from.Label || keptRevision) ||
 		!a.Point.Time.IsZero() && a.Point.Time.Before(from.Time)
 	disks := slices.DeleteFunc(slices.Clone(h.Signs()), func(sign string) bool {
 		return strings.HasPrefix(sign, InstallationSign)

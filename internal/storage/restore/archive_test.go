@@ -137,6 +137,13 @@ func TestOnlyALateMemberReusesTheRevision(t *testing.T) {
 					t.Errorf("disks %q, state %v: got %+v, %v", signs, source.Point, got, err)
 				}
 			}
+			c, err := archive.Load(t.Context(), from)
+			must(t, err)
+			c.Histories[len(c.Histories)-1].Bases = nil
+			source := &Archive{Target: m.Member, Point: archive.Point{Time: before}}
+			if got := source.locate(c).Highest; (got.Revision == 3) != incomplete {
+				t.Errorf("disks %q, during the first base snapshot: got %+v", signs, got)
+			}
 		})
 	}
 }
