@@ -37,6 +37,9 @@ func Fence(ctx context.Context, s Store, label uint64) error {
 // Signs returns the result of Config.Signs as of the end of the history.
 func (h *History) Signs() []string { return h.signs }
 
+// isFence reports whether the run is a fence, which never expires. r may be nil.
+func (r *run) isFence() bool { return r != nil && r.claim != nil && r.claim.Fence != 0 }
+
 // fenceAfter returns the label of the latest fence that follows h, or 0.
 func (c *Catalog) fenceAfter(h *History) (label uint64) {
 	for _, r := range c.sortedRuns() {
@@ -51,7 +54,7 @@ func (c *Catalog) fenceAfter(h *History) (label uint64) {
 func (r *Recorder) checkFence(c *Catalog, now Mark) error {
 	for _, run := range slices.Backward(c.sortedRuns()) {
 		f := run.claim
-		if f == nil || f.Fence == 0 || !r.isOwn(f.Group, f.Signs) {
+		if !run.isFence() || !r.isOwn(f.Group, f.Signs) {
 			continue
 		}
 		if now.Label >= f.Fence {

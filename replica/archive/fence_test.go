@@ -51,6 +51,11 @@ func TestFence(t *testing.T) {
 		if s := successor.Status(); s.Problem != "" || s.Base.Index == 0 {
 			t.Errorf("the successor has not taken over: %+v", s)
 		}
+		_, err := Prune(t.Context(), store, Retention{Daily: day}, time.Now(), false)
+		retry.For(t.Context(), 2*refusalRetryDelay)
+		if s := former.Status(); err != nil || !strings.Contains(s.Problem, errFenced.Error()) {
+			t.Errorf("the fence has expired: %+v, %v", s, err)
+		}
 		if problems, err := Verify(t.Context(), store, nil); len(problems) > 0 || err != nil {
 			t.Errorf("%v, %v", problems, err)
 		}

@@ -285,7 +285,7 @@ func (c *Catalog) prunable(ctx context.Context, from Store, keep pruned) (out []
 	})
 	notes = slices.DeleteFunc(notes, func(o Object) bool {
 		n, _ := parseName(o.Name)
-		return n.run >= keep.Run || left[n.run]
+		return n.run >= keep.Run || left[n.run] || c.runs[n.run].isFence()
 	})
 	return append(notes, out...), err
 }
