@@ -60,6 +60,7 @@ func (r *Recorder) checkFence(c *Catalog, now Mark) error {
 		if now.Label >= f.Fence {
 			break
 		}
+		r.change(func(s *Status) { s.Base = Mark{} }) // this also ends the restore tests
 		return fmt.Errorf("%w: stop this cluster or, if the recovery was given up, delete %s in "+
 			"%s and wait up to %v", errFenced, name{kind: kindClaim, run: run.number}, r.cfg.Store,
 			refusalRetryDelay)

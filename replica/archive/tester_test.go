@@ -90,3 +90,22 @@ func TestRestoreTestThatFindsTheDiskFull(t *testing.T) {
 		})
 	}
 }
+
+func TestFencedGroupRunsNoRestoreTest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, m := newMemory(), &member{first: 1}
+		m.propose("a")
+		r := New(signed(store, m, "disk"))
+		go r.RecordAndTest(t.Context(), RestoreTests{Interval: 2 * time.Minute})
+		advance(time.Minute)
+		fenced := time.Now()
+		if err := Fence(t.Context(), store, testBump); err != nil {
+			t.Fatal(err)
+		}
+		advance(2 * time.Minute)
+		got, err := ReadTried(t.Context(), store)
+		if err != nil || got.On.IsZero() || got.On.After(fenced) || !got.Begun.IsZero() {
+			t.Errorf("got %+v, %v; want the result from before the fence", got, err)
+		}
+	})
+}
