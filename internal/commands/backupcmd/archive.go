@@ -406,6 +406,9 @@ Members prune automatically, according to their own retention flags.`,
 		if err != nil {
 			return err
 		}
+		if _, err := loadCatalog(cmd, store); err != nil {
+			return fmt.Errorf("archive prune: %w", err)
+		}
 		days := func(n uint) time.Duration { return time.Duration(min(n, 36500)) * day }
 		done, err := archive.Prune(cmd.Context(), store,
 			archive.Retention{All: days(*all), Daily: days(*daily), Weekly: days(*weekly)},
@@ -422,10 +425,13 @@ Members prune automatically, according to their own retention flags.`,
 		if *dry {
 			verb = "would remove"
 		}
-		fmt.Fprintf(cmd.OutOrStdout(), "%s %s, %s; every point in time since %s can be restored\n",
-			verb,
-			textutil.Pluralize(done.Objects, "object"), terminal.Size(done.SizeBytes),
-			cmdutil.FormatTime(done.From.Time))
+		kept := "the archive has no current base snapshot"
+		if done.From.Index != 0 {
+			kept = fmt.Sprintf("every point in time since %s can be restored",
+				cmdutil.FormatTime(done.From.Time))
+		}
+		fmt.Fprintf(cmd.OutOrStdout(), "%s %s, %s; %s\n", verb,
+			textutil.Pluralize(done.Objects, "object"), terminal.Size(done.SizeBytes), kept)
 		return nil
 	}
 	return cmd

@@ -1,6 +1,8 @@
 package backupcmd
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -14,5 +16,23 @@ func TestIdleArchiveHint(t *testing.T) {
 	}
 	if got := idleArchiveHint(time.Hour); !strings.Contains(got, `"kvorum status" shows the cause`) {
 		t.Errorf("after an hour: %q", got)
+	}
+}
+
+func TestPruneWithoutAnArchive(t *testing.T) {
+	var out strings.Builder
+	dir, cmd := t.TempDir(), newArchivePruneCommand()
+	cmd.SetOut(&out)
+	cmd.SetContext(t.Context())
+	err := cmd.RunE(cmd, []string{dir})
+	if err != nil || !strings.Contains(out.String(), "no current base snapshot") {
+		t.Errorf("empty directory: %q, %v", out.String(), err)
+	}
+	if err := os.WriteFile(filepath.Join(dir, "notes"), []byte("a"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	err = cmd.RunE(cmd, []string{dir})
+	if err == nil || !strings.Contains(err.Error(), "is not an archive") {
+		t.Errorf("unrelated files: %v", err)
 	}
 }
