@@ -31,3 +31,17 @@ func TestReusePort(t *testing.T) {
 		third.Close()
 	}
 }
+
+func TestWildcardAddressConflicts(t *testing.T) {
+	linux := runtime.GOOS == "linux"
+	for host, want := range map[string]bool{
+		"127.0.0.1:1": linux, "[::]:1": linux, "127.0.0.1:2": false, "0.0.0.0:1": false,
+	} {
+		c := Config{Clients: []*url.URL{
+			{Scheme: "https", Host: "0.0.0.0:1"}, {Scheme: "http", Host: host},
+		}}
+		if err := c.checkDistinctAddresses(); (err != nil) != want {
+			t.Errorf("%s: %v", host, err)
+		}
+	}
+}

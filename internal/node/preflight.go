@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/url"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -187,10 +188,23 @@ func (c *Config) checkDistinctAddresses() error {
 				return fmt.Errorf("two listeners have the address %s: give each its own port",
 					u.Host)
 			}
+			if exclusive && slices.ContainsFunc(c.listenURLs(), coveredBy(u)) {
+				return fmt.Errorf("two listeners have the port of %s, which includes all "+
+					"addresses: remove one, or give each its own port", u.Host)
+			}
 			owners[u.Host] = kind
 		}
 	}
 	return nil
+}
+
+// coveredBy returns a predicate for the other addresses that cannot be bound along with u. On
+// Linux, a wildcard address excludes all others on its port.
+func coveredBy(u *url.URL) func(*url.URL) bool {
+	wildcard := u.Hostname() == "" || net.ParseIP(u.Hostname()).IsUnspecified()
+	return func(v *url.URL) bool {
+		return runtime.GOOS == "linux" && wildcard && v.Port() == u.Port() && v.Host != u.Host
+	}
 }
 
 // listenURLs returns the TCP addresses of all listeners.
