@@ -104,8 +104,8 @@ func (d *Dir) checkEmpty(known ...string) error {
 // Clear deletes a temporary database, but keeps its directory.
 func Clear(fs vfs.FS, path string) error { return flat(fs, path).clear(path) }
 
-// clear deletes the contents of a directory, except for ignored files. It keeps the directory
-// itself, which may be a mount point.
+// clear durably deletes the contents of a directory, except for ignored files. It keeps the
+// directory itself, which may be a mount point.
 func (d *Dir) clear(path string) error {
 	if exists, err := durable.Exists(d.fs, path); !exists {
 		return err
@@ -122,5 +122,5 @@ func (d *Dir) clear(path string) error {
 			return fmt.Errorf("failed to clear %s: %w", path, err)
 		}
 	}
-	return nil
+	return durable.SyncDir(d.fs, path)
 }

@@ -49,3 +49,19 @@ func TestForget(t *testing.T) {
 		_ = d.Close()
 	}
 }
+
+func TestForgetSurvivesPowerLoss(t *testing.T) {
+	fs := vfs.NewCrashableMem()
+	createFile(t, fs, "w/log/0001.log")
+	createFile(t, fs, "d/state/CURRENT")
+	id := Identity{Cluster: 1, Member: 2, Complete: true, Removed: true, LogDir: "w"}
+	if err := flat(fs, "d").Write(id); err != nil {
+		t.Fatal(err)
+	}
+	if err := Forget(fs, "d", 1); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Verify(fs.CrashClone(vfs.CrashCloneCfg{}), "d", "w"); err != nil {
+		t.Error(err)
+	}
+}
