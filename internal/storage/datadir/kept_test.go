@@ -154,3 +154,14 @@ func TestKeptIdentityNamesTheKeptLog(t *testing.T) {
 		}
 	}
 }
+
+func TestPreflightFindsAnUnmountedLog(t *testing.T) {
+	fs := memberFiles(t, "wal")
+	_, err := Preflight(fs, "data", "wal")
+	if err = errors.Join(err, fs.RemoveAll("wal/log")); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Preflight(fs, "data", "wal"); !errors.Is(err, ErrDamaged) {
+		t.Errorf("got %v, want ErrDamaged", err)
+	}
+}

@@ -23,6 +23,9 @@ func Preflight(fs vfs.FS, path, walDir string) (Identity, error) {
 		id, err = Verify(fs, path, walDir)
 	case err == nil && id.Complete && id.LogDir != walDir:
 		_, err = d.locateLog(&id, walDir)
+	case err == nil && walDir != "" && (id.Etcd == Etcd{} || id.Etcd.Files == EtcdMoved) &&
+		absent(fs, id.LogPath(fs, path)): // its disk may not be mounted
+		_, err = Verify(fs, path, walDir)
 	}
 	if err != nil {
 		return id, err
