@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/host/internal/hoststate"
 	"github.com/kvorum/kvorum/host/internal/membership"
+	"github.com/kvorum/kvorum/host/internal/probe"
 	"github.com/kvorum/kvorum/internal/api/raftadmin"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -120,6 +121,12 @@ func (a admin) ApplyLog(ctx context.Context, data []byte) (Index, error) {
 		return 0, err
 	}
 	return at, nil
+}
+
+// HasNewID implements raftadmin.Replacer.
+func (a admin) HasNewID(ctx context.Context, r raftadmin.Row) bool {
+	found := a.m.client.Hello(ctx, probe.At(plainAddress(r)))
+	return found.Hello.GetName() == r.Name && found.ID() != r.ID
 }
 
 // Change applies a membership change planned by the service, one step at a time.

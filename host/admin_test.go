@@ -111,6 +111,22 @@ func testWalkOfRaftGRPCExample(t *testing.T, g *group) {
 	}
 }
 
+func TestAddVoterReplacesAWipedMember(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, g *group) {
+		d, ctx := disaster{g}, within(t)
+		d.three()
+		d.destroy("c")
+		c := d.mustOpen("c", host.Config{})
+		admin := raftadminpb.NewRaftAdminClient(g.grpcConn("passthrough:///a:1"))
+		f, err := admin.AddVoter(ctx, &raftadminpb.AddVoterRequest{Id: "c", Address: "c:1"})
+		d.must(err)
+		if resp, err := admin.Await(ctx, f); err != nil || resp.GetError() != "" {
+			t.Fatalf("%v, %v", resp, err)
+		}
+		d.must(c.WaitReady(ctx))
+	})
+}
+
 func TestAuthorize(t *testing.T) {
 	g := newGroup(t)
 	var asked []string

@@ -26,7 +26,7 @@ func (s *Service) AddVoter(
 	return s.begin(ctx, func(ctx context.Context) (uint64, error) {
 		index, err := s.change(ctx, req.GetPreviousIndex(),
 			func(d directory) (Change, error) {
-				return d.add(req.GetId(), req.GetAddress(), true)
+				return s.planAdd(ctx, d, req.GetId(), req.GetAddress(), true)
 			})
 		if err != nil {
 			return 0, err
@@ -46,7 +46,7 @@ func (s *Service) AddNonvoter(
 	return s.begin(ctx, func(ctx context.Context) (uint64, error) {
 		return s.change(ctx, req.GetPreviousIndex(),
 			func(d directory) (Change, error) {
-				return d.add(req.GetId(), req.GetAddress(), false)
+				return s.planAdd(ctx, d, req.GetId(), req.GetAddress(), false)
 			})
 	})
 }
@@ -125,6 +125,29 @@ func (s *Service) change(
 
 func changedSince(previous uint64, table Table) error {
 	return fmt.Errorf("configuration changed since %d (latest is %d)", previous, table.ConfigIndex)
+}
+
+// Replacer is a Member for which a row in Change.New replaces the member with the same name.
+type Replacer interface {
+	// HasNewID reports whether the server at the address of r has the name of r, but another ID.
+	HasNewID(ctx context.Context, r Row) bool
+}
+
+// planAdd is like directory.add, but replaces a member that has lost its data directory.
+func (s *Service) planAdd(
+	ctx context.Context, d directory, id, address string, vote bool,
+) (Change, error) {
+	urls, err := d.peerURLs(address)
+	if err != nil {
+		return Change{}, err
+	}
+	known, found := d.find(id)
+	r := known.member
+	r.PeerURLs, r.AutoPromote = urls, vote || !r.IsLearner
+	if m, ok := s.member.(Replacer); ok && found && r.Name == id && m.HasNewID(ctx, r) {
+		return Change{New: []Row{r}}, nil
+	}
+	return d.add(id, address, vote)
 }
 
 // add returns the change that adds or updates a member with the given ID and address. vote requests
