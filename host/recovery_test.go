@@ -297,6 +297,41 @@ func TestRestoreIsRejected(t *testing.T) {
 	})
 }
 
+func TestRestoreIsRejectedIfTheGroupDeniesTheCheck(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, g *group) {
+		d := disaster{g}
+		deny := func(context.Context, string) error { return errors.New("no token") }
+		a := d.start("a", host.Config{Bootstrap: true, Authorize: deny})
+		d.start("b", host.Config{})
+		d.must(a.AddLearner(within(t), "b", "b:1"))
+		restore := host.Config{RestoreSnapshot: d.backup("a")}
+		d.destroy("b")
+		d.wantError("b", restore, "no token")
+		d.mustOpen("staging", restore)
+		d.destroy("a")
+		d.start("a", host.Config{Authorize: deny}) // has no group
+		d.mustOpen("b", restore)
+	})
+}
+
+func TestRestoreIsRejectedAtANewAddress(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, g *group) {
+		d := disaster{g}
+		d.three()
+		cfg := host.Config{
+			RestoreSnapshot: d.backup("a"), Join: []string{"a:1"}, State: d.state("c"),
+		}
+		d.destroy("c")
+		m, err := host.Open(d.network.ConfigAt("c", "elsewhere", cfg))
+		if err == nil {
+			_ = m.Close()
+		}
+		if !errors.Is(err, host.ErrHasQuorum) {
+			t.Errorf("Open returns %v", err)
+		}
+	})
+}
+
 // TestRecoveryCrashAtEachOperation cuts the power while a group is forced or restored.
 func TestRecoveryCrashAtEachOperation(t *testing.T) {
 	runDisaster(t, func(t *testing.T, d disaster) {

@@ -47,6 +47,8 @@ type sighting struct {
 	// leader and members are the view of the responding member, in whichever group it is.
 	leader  group.MemberID
 	members []*hostpb.Member
+	// viewErr is set if a member of another group responded, but did not return its view.
+	viewErr error
 }
 
 // survey queries the addresses of peers concurrently. It skips this member's own address.
@@ -65,11 +67,14 @@ func (m *Member) survey(ctx context.Context, peers []hoststate.Peer) []sighting 
 			_ = m.Client.Call(probe.At(p.Address), func(c hostpb.HostClient) error {
 				var trailer metadata.MD
 				hello, _ := c.Hello(pinned, &hostpb.HelloRequest{}, grpc.Trailer(&trailer))
-				view, _ := c.Members(ctx, &hostpb.MembersRequest{})
+				view, err := c.Members(ctx, &hostpb.MembersRequest{})
 				out[i] = sighting{
 					present:   group.MemberID(hello.GetId()) == p.ID,
 					successor: len(trailer.Get(hostpb.RestoredKey)) > 0,
 					leader:    group.MemberID(view.GetLeader()), members: view.GetMembers(),
+				}
+				if len(trailer.Get(hostpb.GroupKey)) > 0 {
+					out[i].viewErr = err // Config.Authorize applies to Members, but not to Hello
 				}
 				return nil
 			})
@@ -111,18 +116,29 @@ func (m *Member) checkQuorumLost(
 
 // checkAddressUnused rejects a restore if a group with a leader expects a member at this member's
 // address. That happens if a member loses its disk while a restore flag is still in its unit file.
+// A group in m.Join may also list the member by name, because addresses can change.
 func (m *Member) checkAddressUnused(ctx context.Context, peers []hoststate.Peer) error {
+	wasHere := slices.ContainsFunc(peers, func(p hoststate.Peer) bool {
+		return p.Address == m.Self.Address
+	})
 	peers = slices.Clone(peers)
 	for _, address := range m.Join {
 		peers = append(peers, hoststate.Peer{Address: address})
 	}
-	isHere := func(p *hostpb.Member) bool { return p.GetAddress() == m.Self.Address }
 	for i, s := range m.survey(ctx, peers) {
-		here := slices.IndexFunc(s.members, isHere)
+		inJoin := slices.Contains(m.Join, peers[i].Address)
+		if s.viewErr != nil && (wasHere || inJoin) {
+			return fmt.Errorf("failed to check whether the group at %s has a quorum (%w): to "+
+				"rejoin it, delete %s and add this member instead of restoring; to replace it, "+
+				"stop its members first", peers[i].Address, s.viewErr, m.Dir.Path())
+		}
+		here := slices.IndexFunc(s.members, func(p *hostpb.Member) bool {
+			return p.GetAddress() == m.Self.Address || inJoin && p.GetName() == m.Self.Name
+		})
 		if here >= 0 && s.leader != 0 && s.leader != group.MemberID(s.members[here].GetId()) {
 			return fmt.Errorf("%w, and has a member at %s: to rejoin it, delete %s and start this "+
 				"member with --join %s instead of restoring; to replace it, stop its members first",
-				ErrHasQuorum, m.Self.Address, m.Dir.Path(), peers[i].Address)
+				ErrHasQuorum, s.members[here].GetAddress(), m.Dir.Path(), peers[i].Address)
 		}
 	}
 	return nil
