@@ -159,8 +159,15 @@ func (a admin) change(ctx context.Context, c raftadmin.Change) error {
 	if len(c.Learn)+len(c.Remove) == 0 {
 		return nil
 	}
+	var set []hoststate.Peer
+	for _, id := range c.Learn {
+		if p, _ := b.Find(id); p.Promote { // earlier releases may have set it on a voter
+			p.Promote = false
+			set = append(set, p)
+		}
+	}
 	return a.m.membership.Reconfigure(ctx, c.If, membership.Change{
-		Learn: c.Learn, Remove: c.Remove, Force: true, // as in hashicorp/raft
+		Set: set, Learn: c.Learn, Remove: c.Remove, Force: true, // as in hashicorp/raft
 	})
 }
 

@@ -205,6 +205,21 @@ func TestTLS(t *testing.T) {
 	}
 }
 
+func TestVoterWithAStalePromotionFlag(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, g *group) {
+		d, ctx := disaster{g}, within(t)
+		d.three()
+		d.must(d.members["c"].MarkForPromotion(ctx))
+		d.must(d.members["c"].WaitReady(ctx))
+		admin := raftadminpb.NewRaftAdminClient(g.grpcConn("passthrough:///a:1"))
+		f, err := admin.DemoteVoter(ctx, &raftadminpb.DemoteVoterRequest{Id: "c"})
+		d.must(err)
+		_, err = admin.Await(ctx, f)
+		d.must(err)
+		g.wantVoters("a=a b=b c=c(learner)")
+	})
+}
+
 // TestMemberMoves restarts a member at a new address, which it must announce to the group.
 func TestMemberMoves(t *testing.T) { withFakeClock(t, testMemberMoves) }
 

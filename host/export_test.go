@@ -1,13 +1,24 @@
 package host
 
 import (
+	"context"
 	"time"
 
+	"github.com/kvorum/kvorum/host/internal/hoststate"
 	"github.com/kvorum/kvorum/host/internal/session"
 )
 
 // SkewClock shifts the member's system clock.
 func (m *Member) SkewClock(by time.Duration) { m.clock.SetSkew(by) }
+
+// MarkForPromotion sets Peer.Promote even on a voter, as Promote did in earlier releases.
+func (m *Member) MarkForPromotion(ctx context.Context) error {
+	return m.membership.Move(ctx, func(*hoststate.MemberTable) []hoststate.Peer {
+		p := m.self()
+		p.Promote = true
+		return []hoststate.Peer{p}
+	})
+}
 
 // CallSite is session.CallSite.
 var CallSite = session.CallSite

@@ -201,7 +201,9 @@ func (m *Member) stoppedError(seen error) error {
 
 // awaitsPromotion reports whether this member is a learner that will be promoted automatically.
 func (m *Member) awaitsPromotion() bool {
-	return slices.ContainsFunc(m.Members(), func(p Peer) bool { return p.ID == m.id && p.Promote })
+	return slices.ContainsFunc(m.Members(), func(p Peer) bool {
+		return p.ID == m.id && p.Learner && p.Promote
+	})
 }
 
 // await blocks until the replica has started and returns it.
