@@ -53,7 +53,7 @@ type servers struct {
 }
 
 // serve starts the servers.
-func (m *Member) serve() error {
+func (m *Member) serve() {
 	meter, sessions := m.metrics, &session.Interceptor{Origin: m.groupIDs}
 	opts := append([]grpc.ServerOption{
 		grpc.Creds(portmux.Credentials()),
@@ -90,7 +90,6 @@ func (m *Member) serve() error {
 	m.servers.http = newHTTPServer(handler)
 	m.servers.wait.Go(func() { m.logServeError(m.servers.grpc.Serve(m.port.GRPC())) })
 	m.servers.wait.Go(func() { m.logServeError(m.servers.http.Serve(m.port.HTTP())) })
-	return nil
 }
 
 // newHTTPServer returns a server that sets Request.TLS, although the port has done the handshake.

@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"encoding/binary"
+	"slices"
 	"strings"
 
 	"google.golang.org/grpc"
@@ -121,13 +122,8 @@ func asStatus(err error) error {
 
 // authorize calls Config.Authorize for the methods of the built-in services.
 func (c *Config) authorize(ctx context.Context, method string) error {
-	if c.Authorize == nil || !isOwn(method) {
+	if c.Authorize == nil || !isOwn(method) || slices.Contains(unauthorizedMethods, method) {
 		return nil
-	}
-	for _, o := range unauthorizedMethods {
-		if method == o {
-			return nil
-		}
 	}
 	return c.Authorize(ctx, method)
 }

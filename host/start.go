@@ -70,7 +70,8 @@ func (m *Member) open() error {
 	if err != nil {
 		return err
 	}
-	return m.serve()
+	m.serve()
+	return nil
 }
 
 func (m *Member) loadTLS() (*tls.Config, error) {

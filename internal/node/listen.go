@@ -232,8 +232,7 @@ func (c *Config) listenError(flag string, u *url.URL, err error) error {
 			"or choose another address with --%s", at, flag)
 	}
 	cause := err
-	var op *net.OpError
-	if errors.As(err, &op) {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
 		cause = op.Err
 	}
 	// A service manager does not restart a member after a usage error. But a member with data has

@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -143,12 +144,10 @@ func (n *Node) Done() <-chan struct{} { return n.done }
 // Err returns the reason why the node stopped on its own, such as server.ErrRemoved. It returns nil
 // while the node is running and after a requested shutdown.
 func (n *Node) Err() error {
-	select {
-	case <-n.done:
+	if chans.IsClosed(n.done) {
 		return n.cfg.withAdvice(n.err)
-	default:
-		return nil
 	}
+	return nil
 }
 
 // Close shuts the node down gracefully: it transfers leadership, redirects clients, lets in-flight

@@ -61,7 +61,7 @@ func (c Config) Preflight(ctx context.Context) (notes []string, err error) {
 	} else if note != "" {
 		notes = append(notes, fmt.Sprintf("--archive %s %s", c.Server.Archive.Store, note))
 	}
-	client := bootstrap.PeerClient{TLS: c.Server.PeerTLS, Dialer: c.Server.PeerDialer}
+	client := joiner{&c}.peerClient()
 	peers := c.knownPeers(ctx, client)
 	for _, name := range slices.Sorted(maps.Keys(peers)) {
 		err := client.Connect(ctx, peers[name]...)

@@ -95,7 +95,7 @@ func (c *Config) readTLS() (clients, peers *certificates, err error) {
 // peer TLS and dialer settings.
 func (c Config) PeerClient() (bootstrap.PeerClient, error) {
 	_, _, err := c.readTLS()
-	return bootstrap.PeerClient{TLS: c.Server.PeerTLS, Dialer: c.Server.PeerDialer}, err
+	return joiner{&c}.peerClient(), err
 }
 
 // urlsOf returns the URLs of the TCP listeners among those that were passed in open. Such listeners

@@ -343,10 +343,7 @@ func (c Config) minLeaseTTL() int64 {
 
 // supportedVersion returns the etcd API version that this member supports.
 func (c Config) supportedVersion() store.Version {
-	text := c.apiVersion
-	if text == "" {
-		text = local.APIVersion
-	}
+	text := cmp.Or(c.apiVersion, local.APIVersion)
 	v, err := store.ParseVersion(text)
 	if err != nil {
 		panic(err) // text is a constant

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"io"
 	"time"
 
@@ -56,9 +57,7 @@ func (s *Server) storeOptions() store.Options {
 	opts.Pruned, opts.Applied = s.Local.Observer.Pruned, s.Local.Observer.Applied
 	opts.PruneUrgently = s.Space.PruneUrgently
 	opts.Now, opts.SlowApply = time.Now, s.cfg.Tuning.WarnApply
-	if opts.SlowApply == 0 {
-		opts.SlowApply = DefaultWarnApply
-	}
+	opts.SlowApply = cmp.Or(opts.SlowApply, DefaultWarnApply)
 	return opts
 }
 

@@ -410,7 +410,7 @@ func (h *History) finish() {
 			h.Until = l.Last
 		}
 	}
-	e := h.ends[h.Runs[len(h.Runs)-1]]
+	e := h.ends[h.lastRun()]
 	if h.endIndex = e.Index; e.Index == h.Until.Index && e.Time.After(h.Until.Time) {
 		h.Until.Time = e.Time // the group was idle until then
 	}
@@ -492,7 +492,7 @@ func (c *Catalog) CheckNewest() error {
 // metadata shows that later objects are missing or unreadable.
 func (c *Catalog) checkNewest(h *History) error {
 	for _, r := range c.sortedRuns() {
-		if r.number < h.Runs[len(h.Runs)-1] {
+		if r.number < h.lastRun() {
 			continue
 		}
 		if r.locked != nil {

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sync"
@@ -71,12 +72,4 @@ func (t *markQueue) after(index group.Index) []Mark {
 	return slices.Clone(t.marks[n:])
 }
 
-func byIndex(m Mark, index group.Index) int {
-	if m.Index < index {
-		return -1
-	}
-	if m.Index > index {
-		return 1
-	}
-	return 0
-}
+func byIndex(m Mark, index group.Index) int { return cmp.Compare(m.Index, index) }

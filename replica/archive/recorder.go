@@ -381,7 +381,6 @@ func (r *Recorder) isOwn(name string, theirs []string) bool {
 // newestRun returns the number of the newest run, or than if there is no later one. It skips over
 // the objects of each run instead of listing them.
 func newestRun(ctx context.Context, from Store, than uint32) (uint32, error) {
-	found := errors.New("found")
 	for {
 		after := ""
 		if than > 0 {
@@ -390,11 +389,11 @@ func newestRun(ctx context.Context, from Store, than uint32) (uint32, error) {
 		err := from.List(ctx, runPrefix, after, func(o Object) error {
 			if n, ok := parseName(o.Name); ok {
 				than = n.run
-				return found
+				return errFound
 			}
 			return nil
 		})
-		if !errors.Is(err, found) {
+		if !errors.Is(err, errFound) {
 			return than, err
 		}
 	}

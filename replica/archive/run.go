@@ -170,7 +170,7 @@ func (r *Recorder) begin(ctx context.Context, c *Catalog) (*recording, error) {
 		return nil, err
 	}
 	if h != nil {
-		who.Continues, who.First = h.Runs[len(h.Runs)-1], uint64(h.Until.Index)+1
+		who.Continues, who.First = h.lastRun(), uint64(h.Until.Index)+1
 		w.end.Mark, w.end.Proof = h.Until, r.findProof(h.Until.Index)
 		w.inheritBase(h)
 	} else if err := r.prepareNewHistory(ctx, c, w.end); err != nil {
@@ -285,7 +285,7 @@ func (r *Recorder) continuable(ctx context.Context, c *Catalog) (*History, error
 // alike.
 func (r *Recorder) matchesLog(ctx context.Context, h *History) (bool, error) {
 	applied, _ := r.cfg.Source.Applied()
-	e, found := h.ends[h.Runs[len(h.Runs)-1]]
+	e, found := h.ends[h.lastRun()]
 	if !found || !r.isOwn(h.Group, h.signs) || h.Until.Index > applied || !r.has(e.Proof) {
 		return false, nil
 	}

@@ -160,8 +160,7 @@ var conflicts = []struct {
 
 // failAction writes the error of an action.
 func failAction(w http.ResponseWriter, err error) {
-	var r *rejection
-	if errors.As(err, &r) {
+	if r, ok := errors.AsType[*rejection](err); ok {
 		fail(w, r.status, r.code, r.message)
 		return
 	}

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/kvorum/kvorum/client/keyspb"
@@ -48,9 +49,7 @@ func (h *handler) children(q *query) (any, error) {
 		From: q.text("from"), Back: int(q.number("back", 0, maxChildren)),
 		Revision: q.number("rev", 0, 0), Limit: q.limit(defaultChildren, maxChildren),
 	}
-	if below.Delimiter == "" {
-		below.Delimiter = "/"
-	}
+	below.Delimiter = cmp.Or(below.Delimiter, "/")
 	if q.err != nil {
 		return nil, nil
 	}

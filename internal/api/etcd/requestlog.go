@@ -43,9 +43,7 @@ type RequestLog struct {
 func NewRequestLog(
 	log *slog.Logger, warn time.Duration, notes *diagnostics.Recorder,
 ) *RequestLog {
-	if warn == 0 {
-		warn = DefaultWarnRequest
-	}
+	warn = cmp.Or(warn, DefaultWarnRequest)
 	return &RequestLog{
 		log: log, warn: warn, all: log.Enabled(context.Background(), slog.LevelDebug), notes: notes,
 	}

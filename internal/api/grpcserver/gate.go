@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc/metadata"
 )
@@ -100,9 +101,7 @@ func (g *Gate) pending() <-chan struct{} {
 	if g == nil {
 		return nil
 	}
-	select {
-	case <-g.Ready:
-	default:
+	if !chans.IsClosed(g.Ready) {
 		return g.Ready
 	}
 	if g.Outage == nil {

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"reflect"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -274,11 +276,7 @@ func (s *Server) HandleHTTP(handler http.Handler) {
 func (s *Server) GetServiceInfo() map[string]grpc.ServiceInfo {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := make(map[string]grpc.ServiceInfo, len(s.services))
-	for name, info := range s.services {
-		out[name] = info
-	}
-	return out
+	return maps.Clone(s.services)
 }
 
 // Serve accepts connections until the server stops, and then returns nil. It returns an error if
@@ -369,9 +367,5 @@ func (s *Server) stopAccepting() []*conn {
 func (s *Server) connections() []*conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	conns := make([]*conn, 0, len(s.conns))
-	for c := range s.conns {
-		conns = append(conns, c)
-	}
-	return conns
+	return slices.Collect(maps.Keys(s.conns))
 }

@@ -334,8 +334,7 @@ var table = []struct {
 
 // toAPIError converts err to the error that the client receives.
 func toAPIError(err error) *apiError {
-	var f *apiError
-	if errors.As(err, &f) {
+	if f, ok := errors.AsType[*apiError](err); ok {
 		return f
 	}
 	for i := range table {

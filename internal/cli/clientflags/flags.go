@@ -1,6 +1,7 @@
 package clientflags
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"os"
@@ -181,12 +182,7 @@ func (f *Flags) tls(endpoints []string) (*tls.Config, error) {
 
 // flagOrEnv returns the first nonempty value among flag, $KVORUM_name and $ETCDCTL_name.
 func flagOrEnv(flag, name string) string {
-	for _, text := range []string{flag, os.Getenv("KVORUM_" + name), os.Getenv("ETCDCTL_" + name)} {
-		if text != "" {
-			return text
-		}
-	}
-	return ""
+	return cmp.Or(flag, os.Getenv("KVORUM_"+name), os.Getenv("ETCDCTL_"+name))
 }
 
 // List returns the endpoints from the first available source: the flag, the environment, the

@@ -1,6 +1,7 @@
 package devcluster
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"encoding/json"
@@ -220,9 +221,7 @@ func openLayout(
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, err
 	}
-	if nodes == 0 {
-		nodes = DefaultNodes
-	}
+	nodes = cmp.Or(nodes, DefaultNodes)
 	if l, err = newLayout(nodes, basePort, free); err != nil {
 		return nil, err
 	}

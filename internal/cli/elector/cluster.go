@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/session"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
@@ -289,12 +290,10 @@ func (o *clusterLeadership) Until() time.Time      { return o.session.Until() }
 func (o *clusterLeadership) Lost() <-chan struct{} { return o.lost }
 
 func (o *clusterLeadership) Err() error {
-	select {
-	case <-o.lost:
+	if chans.IsClosed(o.lost) {
 		return o.err
-	default:
-		return nil
 	}
+	return nil
 }
 
 // Resign revokes the lease, which deletes both keys atomically. It retries, so that one failed

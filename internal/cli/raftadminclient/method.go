@@ -1,6 +1,7 @@
 package raftadminclient
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -69,12 +70,7 @@ func SnakeCase(name string) string {
 
 // Names returns the sorted command names.
 func Names() []string {
-	var names []string
-	for name := range Methods() {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	return names
+	return slices.Sorted(maps.Keys(Methods()))
 }
 
 // Usage returns the argument synopsis of a method, such as "<id> <address>".

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
 // progressTimer times out requests only while no data flows. It is safe for concurrent use.
@@ -49,10 +51,8 @@ type progressContext struct {
 func (c *progressContext) Done() <-chan struct{} { return c.done }
 
 func (c *progressContext) Err() error {
-	select {
-	case <-c.done:
+	if chans.IsClosed(c.done) {
 		return c.err
-	default:
-		return nil
 	}
+	return nil
 }

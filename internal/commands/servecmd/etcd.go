@@ -1,6 +1,7 @@
 package servecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -126,9 +127,7 @@ func printEtcdVersion(out io.Writer) error {
 	if len(commit) > 9 {
 		commit = commit[:9]
 	}
-	if commit == "" {
-		commit = "Not provided (use ./build instead of go build)"
-	}
+	commit = cmp.Or(commit, "Not provided (use ./build instead of go build)")
 	_, err := fmt.Fprintf(out, "etcd Version: %s\nGit SHA: %s\nGo Version: %s\nGo OS/Arch: %s/%s\n",
 		local.APIVersion, commit, runtime.Version(), runtime.GOOS, runtime.GOARCH)
 	return err

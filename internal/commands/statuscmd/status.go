@@ -250,10 +250,7 @@ func printStatus(out io.Writer, r *memberops.Assessment) {
 	t.Add("ENDPOINT", "ID", "NAME", "KVORUM", "ETCD API", "ROLE", "TERM", "INDEX", "APPLIED",
 		"DB SIZE", "IN USE", "LAG", "ERRORS")
 	for _, row := range rows {
-		endpoint := row.Endpoint
-		if endpoint == "" {
-			endpoint = "-"
-		}
+		endpoint := cmp.Or(row.Endpoint, "-")
 		if row.Role == "unknown" {
 			id, name := row.ID, memberops.Name(row.Name)
 			if id == "" { // only its endpoint is known

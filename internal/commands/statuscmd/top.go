@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/clientflags"
 	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/internal/server/traffic"
+	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -87,9 +88,7 @@ func (c *topCommand) run(cmd *cobra.Command) error {
 		if err := c.print(out, top); err != nil || !c.watch {
 			return err
 		}
-		select {
-		case <-time.After(topInterval):
-		case <-ctx.Done():
+		if !retry.For(ctx, topInterval) {
 			return nil
 		}
 	}

@@ -127,9 +127,7 @@ func Create(b *pebble.Batch) error {
 
 // Open builds the index of the keys in db.
 func Open(db *pebble.DB, opts Options) (*State, error) {
-	if opts.ValueCacheBytes == 0 {
-		opts.ValueCacheBytes = DefaultValueCacheBytes
-	}
+	opts.ValueCacheBytes = cmp.Or(opts.ValueCacheBytes, DefaultValueCacheBytes)
 	s := &State{
 		db: db, live: newTree(), dead: newTree(), cache: &cache{budget: opts.ValueCacheBytes},
 		unwritten: make(map[Revision][]byte), maxRemoval: maxRemoval, counts: new(counts),

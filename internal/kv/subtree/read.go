@@ -97,9 +97,7 @@ func (s Source) read(
 		if err != nil {
 			return nil, 0, fmt.Errorf("read prefix %q: %w", prefix, err)
 		}
-		if revision == 0 {
-			revision = page.Header.GetRevision()
-		}
+		revision = cmp.Or(revision, page.Header.GetRevision())
 		if pages.add(page.Kvs); pages.sizeBytes > s.MaxBytes {
 			return nil, 0, fmt.Errorf("%w: prefix %q exceeds the limit of %d MiB", ErrTooLarge,
 				prefix, s.MaxBytes>>20)

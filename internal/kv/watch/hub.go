@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"math"
@@ -69,9 +70,7 @@ func (o Options) withDefaults() Options {
 		{&o.RevisionBytes, math.MaxInt},
 		{&o.HistoryReads, math.MaxInt32},
 	} {
-		if *d.field == 0 {
-			*d.field = d.byDefault
-		}
+		*d.field = cmp.Or(*d.field, d.byDefault)
 	}
 	return o
 }

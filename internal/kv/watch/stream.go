@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -224,10 +225,7 @@ func (s *Stream) newWatcher(spec Spec) (*watcher, error) {
 	if spec.PrevKV {
 		w.prevAfter = s.hub.source.CompactRevision()
 	}
-	key := string(spec.Key)
-	if key == "" {
-		key = "\x00"
-	}
+	key := cmp.Or(string(spec.Key), "\x00")
 	switch end := string(spec.End); {
 	case spec.Start < 0:
 		return nil, ErrCompacted

@@ -1,6 +1,7 @@
 package etcddir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -76,9 +77,7 @@ type Directory struct {
 // Open locks an etcd data directory and reads its metadata. wal is etcd's --wal-dir, or empty. The
 // error wraps ErrInUse if etcd is running.
 func Open(fs vfs.FS, path, wal string) (*Directory, error) {
-	if wal == "" {
-		wal = fs.PathJoin(path, memberDir, walDir)
-	}
+	wal = cmp.Or(wal, fs.PathJoin(path, memberDir, walDir))
 	return open(fs, path, fs.PathJoin(path, memberDir, snapDir), wal)
 }
 

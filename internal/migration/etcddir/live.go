@@ -1,6 +1,7 @@
 package etcddir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -23,9 +24,7 @@ var errBusy = errors.New("etcd kept changing its database while it was being rea
 // It takes no lock, and does not decode the entries that the database does not reflect yet. wal is
 // etcd's --wal-dir, or empty.
 func CheckLive(fs vfs.FS, path, wal string) (log *Log, err error) {
-	if wal == "" {
-		wal = fs.PathJoin(path, memberDir, walDir)
-	}
+	wal = cmp.Or(wal, fs.PathJoin(path, memberDir, walDir))
 	d := &Directory{Path: path, WAL: wal, fs: fs, snap: fs.PathJoin(path, memberDir, snapDir)}
 	defer d.Close()
 	for range maxLiveLogReads {

@@ -1,6 +1,7 @@
 package etcddir
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -106,10 +107,7 @@ func (k V2Data) add(path string, n *v2Node) {
 
 // apply updates the keys for a request. An uncommitted request can only add keys.
 func (k V2Data) apply(r *v2Request, committed bool) {
-	expires := r.expires
-	if expires == 0 {
-		expires = never
-	}
+	expires := cmp.Or(r.expires, never)
 	old, exists := k[r.path]
 	switch {
 	case r.method == "SYNC" && committed:

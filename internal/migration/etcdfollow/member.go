@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/migration/etcdpeer"
 	"github.com/kvorum/kvorum/internal/raft/engine"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/replica"
 	replicacore "github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -273,12 +274,10 @@ func (m *Member) Done() <-chan struct{} { return m.done }
 // It is nil while the member is running and after Close. After a failure, etcd can be started on
 // the directory, unless the cutover has taken effect.
 func (m *Member) Err() error {
-	select {
-	case <-m.done:
+	if chans.IsClosed(m.done) {
 		return m.err
-	default:
-		return nil
 	}
+	return nil
 }
 
 // Close stops the member, and returns the failure that had stopped it, if any. A cutover in

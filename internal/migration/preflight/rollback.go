@@ -82,8 +82,7 @@ func rejectsCertificate(url string, err error, closed bool) bool {
 	if !strings.HasPrefix(url, "https:") && !strings.HasPrefix(url, "unixs:") || err == nil {
 		return false
 	}
-	var op *net.OpError
-	if errors.As(err, &op) {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
 		return op.Op != "dial"
 	}
 	return errors.Is(err, io.EOF) || closed

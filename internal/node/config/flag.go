@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -210,10 +211,7 @@ func (e lateError) Unwrap() error { return e.error }
 func quotedIfEmpty(words []string) []string {
 	var out []string
 	for _, w := range words {
-		if w == "" {
-			w = "nothing"
-		}
-		out = append(out, w)
+		out = append(out, cmp.Or(w, "nothing"))
 	}
 	return out
 }

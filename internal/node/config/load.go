@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -417,10 +418,7 @@ func (s *settings) set(name, as, text string, from source) error {
 
 // canonical returns the name of a flag in etcd 3.7.
 func canonical(name string) string {
-	if instead := experimental[name]; instead != "" {
-		return instead
-	}
-	return name
+	return cmp.Or(experimental[name], name)
 }
 
 // has reports whether a flag was set under exactly this name.

@@ -21,7 +21,7 @@ type hosted struct {
 // Member implements server.Hosted.
 func (h *hosted) Member(cluster uint64) (*server.Server, func(bool) error) {
 	in, e := h.gate.serving(cluster), h.catalog.view().entries[cluster]
-	if in == nil || e == nil {
+	if in == nil {
 		return nil, nil
 	}
 	return in.server, func(admin bool) error { return in.directAccess(e).check(admin) }

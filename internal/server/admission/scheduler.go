@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
 const (
@@ -45,9 +46,7 @@ func (c *Controller) runScheduler(ctx context.Context) {
 			}
 		}
 		began, before := time.Now(), cpuTime()
-		select {
-		case <-time.After(tickInterval):
-		case <-ctx.Done():
+		if !retry.For(ctx, tickInterval) {
 			return
 		}
 		runtime.Gosched() // a timer's goroutine runs ahead of those that are already waiting

@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/replica"
@@ -109,10 +110,7 @@ func (m *Monitor) Start(tasks *supervisor.Supervisor) {
 // Notify implements store.Options.OnDamage.
 func (m *Monitor) Notify() {
 	for _, due := range []chan struct{}{m.reportDue, m.repairDue, m.logRecheckDue} {
-		select {
-		case due <- struct{}{}:
-		default:
-		}
+		chans.Signal(due)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/engine"
 	"github.com/kvorum/kvorum/internal/server/leaderhint"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -112,12 +113,10 @@ func (l *Member) MarkReady() {
 
 // ServedFor returns the time since the member became ready, or 0 if it is not.
 func (l *Member) ServedFor() time.Duration {
-	select {
-	case <-l.ready:
+	if chans.IsClosed(l.ready) {
 		return time.Since(l.readyAt)
-	default:
-		return 0
 	}
+	return 0
 }
 
 // Fail stops the member with err as the reason.
@@ -139,10 +138,8 @@ func (l *Member) Err() error {
 // Healthy returns nil if this member can serve reads: from local state if serializable is set,
 // otherwise with a quorum.
 func (l *Member) Healthy(ctx context.Context, serializable bool) error {
-	select {
-	case <-l.Done():
+	if chans.IsClosed(l.Done()) {
 		return replica.ErrStopped
-	default:
 	}
 	if !serializable {
 		if l.cfg.Unfit() { // but a liveness probe must not interrupt the repair

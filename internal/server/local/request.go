@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
 // ErrTimeout is the cause of a context that expired because of the request timeout.
@@ -95,10 +96,8 @@ func (l *Member) CheckReadable(serializable bool) error {
 // hasData reports whether the database holds a state of the cluster. That of a new member is empty
 // or incomplete, not merely stale.
 func (l *Member) hasData() bool {
-	select {
-	case <-l.ready:
+	if chans.IsClosed(l.ready) {
 		return true
-	default:
 	}
 	config := l.cfg.Store.Position().Config
 	return config.Contains(l.ID()) && (l.cfg.Store.Revision() > 1 || config.IsQuorum(l.ID()) ||

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/migration/etcdfollow"
 	"github.com/kvorum/kvorum/internal/raft/engine"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -346,12 +347,10 @@ func (e *Engine) Ready() <-chan struct{} { return e.ready }
 func (e *Engine) Done() <-chan struct{}  { return e.done }
 
 func (e *Engine) Err() error {
-	select {
-	case <-e.done:
+	if chans.IsClosed(e.done) {
 		return e.err
-	default:
-		return nil
 	}
+	return nil
 }
 
 func (e *Engine) Close() error {

@@ -10,6 +10,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/peerrpc"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -81,9 +82,7 @@ func (in *Inspector) Describe() health.Member {
 	if in.Machine.Setup != nil {
 		m.Setup = new(*in.Machine.Setup)
 	}
-	select {
-	case <-in.Local.Ready():
-	default:
+	if !chans.IsClosed(in.Local.Ready()) {
 		m.Starting = true
 	}
 	for _, row := range table.Rows {

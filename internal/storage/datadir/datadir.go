@@ -154,8 +154,7 @@ func unusable(what string, err error, remedy string) error {
 
 // cause unwraps an os.PathError, whose path the caller already reports.
 func cause(err error) error {
-	var p *os.PathError
-	if errors.As(err, &p) {
+	if p, ok := errors.AsType[*os.PathError](err); ok {
 		return p.Err
 	}
 	return err

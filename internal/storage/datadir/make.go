@@ -140,11 +140,10 @@ func fillEmpty(fs vfs.FS, path string, fill func(*Dir) error) error {
 	if err = durable.MakeDir(fs, temp.path); err == nil {
 		err = temp.populate(fill)
 	}
+	chownToDirOwner(fs, path)
 	if err != nil {
-		chownToDirOwner(fs, path)
 		return errors.Join(err, temp.unmarkIfDeclined(err, marked), d.Close())
 	}
-	chownToDirOwner(fs, path)
 	return errors.Join(d.complete(temp), d.Close())
 }
 

@@ -1,6 +1,7 @@
 package address
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/url"
@@ -99,10 +100,7 @@ func Strings(urls []*url.URL) []string {
 // SocketPath returns the path of a unix or unixs URL, including the part in the host position:
 // unix://localhost:5/x has the path "localhost:5/x".
 func SocketPath(u *url.URL) string {
-	if u.Opaque != "" {
-		return u.Opaque
-	}
-	return u.Host + u.Path
+	return cmp.Or(u.Opaque, u.Host+u.Path)
 }
 
 // Secure reports whether a URL uses TLS.

@@ -1,6 +1,7 @@
 package tlsconfig
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -128,10 +129,7 @@ func cipherSuites(names []string) ([]uint16, error) {
 // base returns the settings shared by clients and servers. The options must have been checked.
 func (o Options) base() *tls.Config {
 	suites, _ := cipherSuites(o.CipherSuites)
-	minVersion := versions[o.MinVersion]
-	if minVersion == 0 {
-		minVersion = tls.VersionTLS12
-	}
+	minVersion := cmp.Or(versions[o.MinVersion], tls.VersionTLS12)
 	return &tls.Config{MinVersion: minVersion, MaxVersion: versions[o.MaxVersion],
 		CipherSuites: suites}
 }

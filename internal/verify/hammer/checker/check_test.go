@@ -168,7 +168,9 @@ func TestViolationsAreFound(t *testing.T) {
 			return true
 		}},
 		"a lost write": {"snapshots", func(h *History, rng *rand.Rand) bool {
-			o := pick(h, rng, func(o *Operation) bool { return o.reads() && len(o.Seen) > 0 })
+			o := pick(h, rng, func(o *Operation) bool {
+				return o.Outcome == Done && !o.wrote() && len(o.Seen) > 0
+			})
 			lost := o.Seen[0].Key
 			o.Seen = o.Seen[1:]
 			return watchCovers(h, lost, o.Revision)

@@ -118,9 +118,6 @@ func (o *Operation) wrote() bool {
 		o.Kind == Change && o.Held)
 }
 
-// reads reports whether o observed its keys as of its revision.
-func (o *Operation) reads() bool { return o.Outcome == Done && !o.wrote() }
-
 // find returns the version of key that o observed.
 func (o *Operation) find(key uint32) (Version, bool) {
 	n, ok := slices.BinarySearchFunc(o.Seen, key, func(v Version, key uint32) int {

@@ -1,6 +1,7 @@
 package kubeload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,9 +49,7 @@ func (w *worker) listPages(ctx context.Context, req *pb.RangeRequest) error {
 		if err != nil || !page.More {
 			return err
 		}
-		if req.Revision == 0 {
-			req.Revision = page.Header.GetRevision()
-		}
+		req.Revision = cmp.Or(req.Revision, page.Header.GetRevision())
 		req.Key = append(page.Kvs[len(page.Kvs)-1].Key, 0)
 	}
 }

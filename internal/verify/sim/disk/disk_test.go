@@ -22,7 +22,7 @@ import (
 //	write FILE at=OFF n=LEN with=BYTE
 //	create FILE | remove FILE | rename A B | link A B | mkdir DIR
 //	sync FILE | syncdir DIR
-//	hook fail=PART n=N | hook lie=PART | hook crash=PART n=N | hook none
+//	hook fail=PART n=N | hook lie=PART | hook none
 //	limit bytes=BYTES | flip FILE bit=N
 //	crash data=PERCENT entry=PERCENT seed=N [ordered]
 //	ls | read FILE
@@ -98,8 +98,6 @@ func step(d *FS, f []string, out io.Writer) (*FS, error) {
 			d.SetHook(FailSyncs(arg("fail"), num("n")))
 		case arg("lie") != "":
 			d.SetHook(LieAboutSyncs(arg("lie")))
-		case arg("crash") != "":
-			d.SetHook(CrashAfter(arg("crash"), num("n")))
 		default:
 			d.SetHook(nil)
 		}

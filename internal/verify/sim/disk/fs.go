@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -392,10 +393,7 @@ func (*FS) PathDir(p string) string { return path.Dir(p) }
 func (f *FS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	total := f.opts.LimitBytes
-	if total == 0 {
-		total = 8 << 40
-	}
+	total := cmp.Or(f.opts.LimitBytes, 8<<40)
 	used := uint64(max(0, f.usedBytes))
 	return vfs.DiskUsage{
 		AvailBytes: uint64(max(0, total-f.usedBytes)),

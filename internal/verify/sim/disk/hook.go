@@ -50,8 +50,6 @@ var (
 	// ErrLie is returned by a Hook to report success without performing the operation. It has no
 	// effect on read-only operations.
 	ErrLie = errors.New("lie")
-	// ErrCrashed is returned by every operation after the crash point of CrashAfter.
-	ErrCrashed = errors.New("the simulated machine has crashed")
 	// ErrInput is the I/O error of an injected fault.
 	ErrInput error = syscall.EIO
 )
@@ -72,22 +70,6 @@ func LieAboutSyncs(part string) Hook {
 	return func(op Op) error {
 		if (op.Kind == OpSync || op.Kind == OpSyncDir) && strings.Contains(op.Path, part) {
 			return ErrLie
-		}
-		return nil
-	}
-}
-
-// CrashAfter returns a hook that allows n modifying operations on paths that contain part, and
-// fails every later operation with ErrCrashed. It is not safe for concurrent use.
-func CrashAfter(part string, n int) Hook {
-	crashed := false
-	return func(op Op) error {
-		if !crashed && op.Kind.Changes() && strings.Contains(op.Path, part) {
-			crashed = n == 0
-			n--
-		}
-		if crashed {
-			return ErrCrashed
 		}
 		return nil
 	}
