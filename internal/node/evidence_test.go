@@ -80,6 +80,7 @@ func TestWipedMemberDoesNotTakeItsOldSlot(t *testing.T) {
 		}
 		for _, entry := range []Entry{
 			{Source: source, Expect: 2}, {AutoJoin: true, Existing: true},
+			{Existing: true}, {Join: Join{At: []string{peer}}},
 		} {
 			s := &starter{
 				listeners: &listeners{peerMux: http.NewServeMux()},

@@ -142,6 +142,7 @@ func (s *starter) observe(ctx context.Context) observation {
 			o.Cluster.Err = fmt.Errorf("failed to join the cluster within %v: %w", joinTimeout, err)
 		}
 		s.observeSlot(ctx, &o, cluster)
+		s.observeUnusedSlot(ctx, &o)
 	default:
 		s.observeListed(ctx, &o)
 	}
@@ -206,6 +207,9 @@ func (s *starter) observeListed(ctx context.Context, o *observation) {
 			o.Cluster.Err = usage.Errorf("error validating peerURLs of cluster %x at %s: %w: %s",
 				cluster.ID, cluster.At, err, s.howToJoin(cluster))
 		}
+	}
+	if s.Entry.Existing { // otherwise, the checks have been made
+		s.observeUnusedSlot(ctx, o)
 	}
 }
 
