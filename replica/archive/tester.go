@@ -26,6 +26,8 @@ const (
 	// retryAfterUnfinished is the delay after a test without a recorded result. The test may have
 	// crashed the member that ran it, and must not crash the others in quick succession.
 	retryAfterUnfinished = time.Hour
+	// unfinishedRetry follows the previous failure in Tried.Problem until the retry has a result.
+	unfinishedRetry = " (the retry has not finished)"
 	// readyInterval is the time between calls of RestoreTests.Ready while it fails.
 	readyInterval = 30 * time.Second
 )
@@ -145,10 +147,10 @@ func (t *tester) nextTestDelay(last Tried) time.Duration {
 	case last.Begun.IsZero():
 	case strings.Contains(last.Problem, syscall.EIO.Error()):
 		from, step = last.Begun, min(step, retryAfterIOError)
-	case last.Problem != "":
-		from, step = last.Begun, min(step, retryAfterFailure)
-	default:
+	case last.Problem == "", strings.HasSuffix(last.Problem, unfinishedRetry):
 		from, step = last.Begun, min(step, retryAfterUnfinished)
+	default:
+		from, step = last.Begun, min(step, retryAfterFailure)
 	}
 	return step - time.Since(from).Abs()
 }
@@ -208,7 +210,10 @@ func (t *tester) test(ctx context.Context, last Tried) (Tried, error) {
 		return last, context.Cause(ctx)
 	}
 	before := last
-	last.Begun, last.Problem = time.Now().UTC(), ""
+	last.Begun = time.Now().UTC()
+	if last.Problem != "" { // the next leader must still report it
+		last.Problem = strings.TrimSuffix(last.Problem, unfinishedRetry) + unfinishedRetry
+	}
 	var at Mark
 	err := WriteTried(ctx, t.cfg.Store, last)
 	if err == nil {

@@ -3,6 +3,7 @@ package archive
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -106,6 +107,26 @@ func TestFencedGroupRunsNoRestoreTest(t *testing.T) {
 		got, err := ReadTried(t.Context(), store)
 		if err != nil || got.On.IsZero() || got.On.After(fenced) || !got.Begun.IsZero() {
 			t.Errorf("got %+v, %v; want the result from before the fence", got, err)
+		}
+	})
+}
+
+func TestUnfinishedRetryKeepsTheFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, m, runs := newMemory(), &member{first: 1}, 0
+		m.propose("a")
+		tests := RestoreTests{Interval: day, Run: func(ctx context.Context) (Mark, error) {
+			if runs++; runs > 1 {
+				<-ctx.Done()
+			}
+			return Mark{}, errors.New("broken")
+		}}
+		go New(signed(store, m, "disk")).RecordAndTest(t.Context(), tests)
+		advance(retryAfterFailure + time.Minute)
+		got, err := ReadTried(t.Context(), store)
+		next := (&tester{RestoreTests: tests}).nextTestDelay(got)
+		if err != nil || !strings.Contains(got.Failure(), "broken") || next <= retryAfterFailure {
+			t.Errorf("got %+v, %v; the next test is in %v", got, err, next)
 		}
 	})
 }
