@@ -107,6 +107,9 @@ func (s Store) Findings() Findings {
 	if s.any(func(m Member) bool { return m.Archive != nil && m.Archive.Writes }) { // a stand-in
 		all = all.Where(func(f Finding) bool { return f.Code != BackupStopped })
 	}
+	if s.Changing && s.lacksVoter() && all.Healthy() { // a move has yet to remove a lost machine
+		add(Member{}, one(Incomplete, "no machine reports one of the voters"))
+	}
 	all.escalateForeignPeers()
 	all.sort()
 	return all

@@ -317,6 +317,16 @@ func TestLogicalClusterThatCommitsNothingIsDegraded(t *testing.T) {
 	}
 }
 
+func TestMoveIsUnhealthyWhileALostMachineVotes(t *testing.T) {
+	for voters, want := range map[string]bool{"a b c": true, "a b c lost": false} {
+		s := healthyStore("shop", "abc")
+		s.Changing, s.Members[0].Voters = true, strings.Fields(voters)
+		if got := s.Findings(); got.Healthy() != want {
+			t.Errorf("voters %s: %v", voters, got)
+		}
+	}
+}
+
 func TestStopLeavesAVoterWithoutTLSErrors(t *testing.T) {
 	for _, stopping := range []bool{false, true} {
 		s := healthyStore("", "abcde")
