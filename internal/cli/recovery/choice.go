@@ -122,7 +122,7 @@ func (s *Survey) Choose(from string) (*Source, error) {
 			"%d of %d voting members have their data, which is a quorum: start "+
 				"them and check the network, and the cluster resumes without data loss; to "+
 				"recover anyway, select a source with --from", len(alive), voters)
-	case 2*len(alive) == voters && s.Witness.votes() && s.Witness.elects(alive) && current:
+	case 2*len(alive) == voters && s.witnessCompletes(alive) && current:
 		return nil, refuse(StartMembers,
 			"%d of %d voting members have their data, which is a quorum with "+
 				"the witness: start them and check their access to the witness, and the cluster "+

@@ -82,6 +82,25 @@ func TestWitnessFindings(t *testing.T) {
 	}
 }
 
+func TestChosenSideDoesNotRelyOnTheWitnessOfTheOther(t *testing.T) {
+	for _, c := range []struct {
+		from      string
+		engagedBy group.MemberID
+		recovered bool
+	}{{"", 2, false}, {"a", 0, false}, {"a", 1, false}, {"a", 2, true}} {
+		s := &Survey{
+			Sources: []*Source{{ID: "1", State: Stopped, Term: 5, Index: 9, voter: true}},
+			members: make([]memberops.Member, 2), logical: true, options: Options{From: c.from},
+			Witness: &Witness{record: group.WitnessRecord{
+				Term: 4, Member: c.engagedBy, Engaged: c.engagedBy != 0,
+			}},
+		}
+		if _, err := s.Choose(""); (err == nil) != c.recovered {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
 // TestArchiveNewerThanQuorum covers a member that has bootstrapped again after losing its data.
 func TestArchiveNewerThanQuorum(t *testing.T) {
 	archive := &Source{State: Restorable, Term: 2, Index: 9}

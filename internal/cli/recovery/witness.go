@@ -121,6 +121,18 @@ func (w *Witness) elects(voters []*Source) bool {
 	})
 }
 
+// witnessCompletes reports whether half of the voters can rely on the witness for their quorum. If
+// the operator chooses a source, an absent member that has engaged it may be the other side of a
+// conflict. The terms of the two sides are unrelated, so that member could win the next election.
+func (s *Survey) witnessCompletes(voters []*Source) bool {
+	w := s.Witness
+	if !w.votes() || !w.elects(voters) {
+		return false
+	}
+	hasEngaged := func(v *Source) bool { return v.ID == w.record.Member.String() }
+	return s.options.From == "" || !w.record.Engaged || slices.ContainsFunc(voters, hasEngaged)
+}
+
 // witnessLoss describes what the witness shows about a recovery from source, or returns "".
 func (s *Survey) witnessLoss(source *Source) string {
 	w := s.Witness
