@@ -31,6 +31,9 @@ func moveTenants(d *drill) {
 	d.setMembers(all...)
 	d.start(failed)
 	d.awaitHealthy()
+	for range all { // a connection that was forwarded to the failed machine breaks at its next use
+		d.awaitWritable()
+	}
 	d.startClients()
 	for _, s := range d.tenants() {
 		d.move(s, d.Members[d.learners:]...)
