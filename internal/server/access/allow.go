@@ -90,7 +90,7 @@ func (a *Authorizer) RequireAdmin(ctx context.Context) error {
 }
 
 // IsAdmin reports whether the caller has authenticated as a user with the root role. Unlike
-// RequireAdmin, it accepts nobody while authentication is disabled.
+// RequireAdmin, it rejects every caller while authentication is disabled.
 func (a *Authorizer) IsAdmin(ctx context.Context) bool {
 	who, table, err := a.identifyBlocking(ctx, auth.CallerFrom(ctx))
 	return err == nil && table.Enabled() && table.RequireAdmin(who) == nil
