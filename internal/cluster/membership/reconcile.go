@@ -23,7 +23,8 @@ const maxRemovalBackoff = 5 * time.Second
 func (k Manager) Reconcile(ctx context.Context) {
 	dead := deadMemberTracker{after: k.RemoveDeadAfter, floor: k.RemoveDeadFloor}
 	backoff := retry.Backoff{Min: k.Tick, Max: maxRemovalBackoff}
-	for round := 0; k.awaitWork(ctx); round++ {
+	round, promotionFailed := 0, false
+	for k.awaitWork(ctx) {
 		table := k.MemberTable()
 		if table.Config.IsJoint() {
 			continue
@@ -33,15 +34,21 @@ func (k Manager) Reconcile(ctx context.Context) {
 			continue
 		}
 		change, due := promotion(table, leader, all, round)
-		if !due {
-			if change, due = dead.removal(table, leader, all, time.Now()); !due {
-				backoff.Reset()
-				continue
-			}
+		// A promotion goes first, because it may replace the dead voter. Either change can be
+		// rejected indefinitely, so they alternate after a failure.
+		switch removal, isDead := dead.removal(table, leader, all, time.Now()); {
+		case isDead && (!due || promotionFailed):
+			change = removal
 			k.Logger.Warn("removing a member that has been unreachable for too long",
 				"member-id", change.Remove[0].String(), "for", dead.after)
+		case due:
+			round++
+		default:
+			backoff.Reset()
+			continue
 		}
 		_, err = k.Change(ctx, change)
+		promotionFailed = err != nil && len(change.Promote) > 0
 		if err == nil && len(change.Promote) > 0 {
 			k.Promoted()
 			backoff.Reset()
