@@ -69,8 +69,15 @@ func (s *starter) observeDiscovered(ctx context.Context, o *observation) {
 // serveCandidate makes this member visible to the others that use --discover.
 func (s *starter) serveCandidate(founder bool) (err error) {
 	if s.expect != nil {
-		return nil
+		if s.roleUnknown && s.pods.err == nil {
+			if founder {
+				err = s.expect.AllowBootstrap()
+			}
+			s.roleUnknown = err != nil
+		}
+		return err
 	}
+	s.roleUnknown = !founder && s.pods.err != nil
 	token := s.Server.InitialClusterToken
 	s.expect, err = bootstrap.NewExpect(bootstrap.ExpectConfig{
 		Name: s.Server.Name, PeerURLs: s.ownURLs(), Token: token, Count: s.Entry.Expect,

@@ -46,6 +46,9 @@ type starter struct {
 	expect   *bootstrap.Expect // nil without --discover
 	evidence evidenceSearch
 	pods     podCache
+	// roleUnknown is set while a pod only joins because Kubernetes has yet to report the first
+	// ordinal. A later change of that ordinal must not let a waiting pod bootstrap a cluster.
+	roleUnknown bool
 	// resolved is set once the initial members have been looked up, and resolveErr if that failed.
 	resolved   bool
 	resolveErr error

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/kvorum/kvorum/internal/cluster/statefulset"
 	"github.com/kvorum/kvorum/internal/node/startup"
 )
@@ -21,6 +23,36 @@ func TestOnlyAPodWithoutAccessSkipsKubernetes(t *testing.T) {
 		var f startup.Founding
 		if s.observeOtherPods(t.Context(), &f, nil); (f.Evidence != "") != reached {
 			t.Errorf("reached %t: evidence %q", reached, f.Evidence)
+		}
+	}
+}
+
+func TestFirstKubernetesResponseDecidesWhetherAPodBootstraps(t *testing.T) {
+	type round struct {
+		err     error
+		founder bool
+	}
+	failed, joins, founds := round{err: statefulset.ErrUnavailable}, round{}, round{founder: true}
+	for _, c := range []struct {
+		rounds []round
+		want   bool
+	}{
+		{[]round{failed, failed, founds}, true},
+		{[]round{failed, joins, founds}, false},
+		{[]round{joins, failed, founds}, false},
+	} {
+		s := newStarter(vfs.NewMem())
+		s.Entry.Expect = 1
+		s.Server.InitialCluster = map[string][]string{"a": {"http://127.0.0.1:2380"}}
+		for _, r := range c.rounds {
+			s.pods.err = r.err
+			if err := s.serveCandidate(r.founder); err != nil {
+				t.Fatal(err)
+			}
+		}
+		out, pending, err := s.expect.Step(nil, nil)
+		if err != nil || (out.Begin != nil) != c.want {
+			t.Errorf("%+v: initial members %v, pending %q, %v", c, out.Begin, pending, err)
 		}
 	}
 }

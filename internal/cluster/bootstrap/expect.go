@@ -76,23 +76,34 @@ func NewExpect(cfg ExpectConfig) (*Expect, error) {
 	if cfg.OnlyJoins {
 		return e, nil
 	}
-	r, err := readRecord(cfg.FS, cfg.Dir)
-	if err != nil {
+	if err := e.AllowBootstrap(); err != nil {
 		return nil, err
 	}
-	if r == nil {
-		return e, nil
-	}
-	if r.Token != cfg.Token || !slices.Equal(r.Members[cfg.Name], cfg.PeerURLs) {
-		return nil,
-			fmt.Errorf("%w: this member is configured as %s at %s, but previously agreed to "+
-				"bootstrap the cluster %s: restore its earlier name, peer URLs and cluster "+
-				"token, or, if no member of that cluster is running, remove the file %s from "+
-				"every member's data directory", ErrConflict, cfg.Name,
-				strings.Join(cfg.PeerURLs, ","), r.Members, RecordFile)
-	}
-	e.agreed, e.self.Agreed = r.Members, r.Members.String()
 	return e, nil
+}
+
+// AllowBootstrap loads the bootstrap record, if there is one, and clears OnlyJoins. It changes
+// nothing if it fails, and must not be called concurrently with Step.
+func (e *Expect) AllowBootstrap() error {
+	cfg := e.cfg
+	r, err := readRecord(cfg.FS, cfg.Dir)
+	if err != nil {
+		return err
+	}
+	if r != nil && (r.Token != cfg.Token || !slices.Equal(r.Members[cfg.Name], cfg.PeerURLs)) {
+		return fmt.Errorf("%w: this member is configured as %s at %s, but previously agreed to "+
+			"bootstrap the cluster %s: restore its earlier name, peer URLs and cluster "+
+			"token, or, if no member of that cluster is running, remove the file %s from "+
+			"every member's data directory", ErrConflict, cfg.Name,
+			strings.Join(cfg.PeerURLs, ","), r.Members, RecordFile)
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.cfg.OnlyJoins, e.self.OnlyJoins = false, false
+	if r != nil {
+		e.agreed, e.self.Agreed = r.Members, r.Members.String()
+	}
+	return nil
 }
 
 // ServeHTTP returns this member's Candidate. It is served at CandidatePath on the peer addresses
