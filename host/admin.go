@@ -137,7 +137,7 @@ func (a admin) Change(ctx context.Context, c raftadmin.Change) (raftadmin.Table,
 
 func (a admin) change(ctx context.Context, c raftadmin.Change) error {
 	for _, r := range c.New {
-		if _, err := a.m.add(ctx, r.Name, plainAddress(r), r.AutoPromote); err != nil {
+		if _, err := a.m.add(ctx, c.If, r.Name, plainAddress(r), r.AutoPromote); err != nil {
 			return err
 		}
 	}

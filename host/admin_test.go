@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -124,6 +125,43 @@ func TestAddVoterReplacesAWipedMember(t *testing.T) {
 			t.Fatalf("%v, %v", resp, err)
 		}
 		d.must(c.WaitReady(ctx))
+	})
+}
+
+// TestPreviousIndexAfterWaiting changes the membership while AddVoter waits for the new member.
+func TestPreviousIndexAfterWaiting(t *testing.T) {
+	withFakeClock(t, func(t *testing.T, g *group) {
+		d, ctx := disaster{g}, within(t)
+		g.three()
+		admin := raftadminpb.NewRaftAdminClient(g.grpcConn("passthrough:///a:1"))
+		add := func(name string, previous uint64) *raftadminpb.Future {
+			f, err := admin.AddVoter(ctx, &raftadminpb.AddVoterRequest{
+				Id: name, Address: name + ":1", PreviousIndex: previous,
+			})
+			d.must(err)
+			return f
+		}
+		await := func(f *raftadminpb.Future) *raftadminpb.AwaitResponse {
+			resp, err := admin.Await(ctx, f)
+			d.must(err)
+			return resp
+		}
+		time.Sleep(time.Second)                // the last promotion completes
+		index := await(add("a", 0)).GetIndex() // a no-op returns the current index
+		conditional, unconditional := add("d", index), add("e", 0)
+		time.Sleep(time.Second) // both operations pass the first check
+		d.must(g.members["a"].Demote(ctx, "c"))
+		g.start("d", host.Config{})
+		g.start("e", host.Config{})
+		if got := await(conditional); !strings.Contains(got.GetError(), "changed since") {
+			t.Errorf("with a stale index: %v", got)
+		}
+		if got := await(unconditional); got.GetError() != "" {
+			t.Errorf("without an index: %v", got)
+		}
+		if all := g.members["a"].Members(); len(all) != 4 {
+			t.Errorf("the members are %+v, want a, b, c and e", all)
+		}
 	})
 }
 

@@ -57,7 +57,7 @@ func publicPeers(all []hoststate.Peer) []Peer {
 // that name has lost its data directory, the new one replaces it. Add can be called on any member
 // and is safe to retry.
 func (m *Member) Add(ctx context.Context, name, address string) error {
-	id, err := m.add(ctx, name, address, true)
+	id, err := m.add(ctx, 0, name, address, true)
 	if err != nil {
 		return err
 	}
@@ -66,13 +66,13 @@ func (m *Member) Add(ctx context.Context, name, address string) error {
 
 // AddLearner adds a member that replicates the log but does not vote.
 func (m *Member) AddLearner(ctx context.Context, name, address string) error {
-	_, err := m.add(ctx, name, address, false)
+	_, err := m.add(ctx, 0, name, address, false)
 	return err
 }
 
-// add adds the member at address to the group, or updates its entry.
+// add adds the member at address to the group, or updates its entry; see membership.Manager.Add.
 func (m *Member) add(
-	ctx context.Context, name, address string, vote bool,
+	ctx context.Context, ifIndex Index, name, address string, vote bool,
 ) (MemberID, error) {
 	if err := hoststate.CheckAddress(address); err != nil {
 		return 0, hoststate.BadChange("%w", err)
@@ -80,7 +80,7 @@ func (m *Member) add(
 	if _, err := m.await(ctx); err != nil {
 		return 0, err
 	}
-	return m.membership.Add(ctx, name, address, vote)
+	return m.membership.Add(ctx, ifIndex, name, address, vote)
 }
 
 // Promote promotes a learner once it has caught up, and waits until it is a voter.

@@ -58,7 +58,7 @@ func (s service) Join(
 		return nil, status.Errorf(codes.Unavailable, "cannot join through %q: it has no group yet",
 			s.m.cfg.ID)
 	}
-	_, err := s.m.add(ctx, req.GetName(), req.GetAddress(), !req.GetLearner())
+	_, err := s.m.add(ctx, 0, req.GetName(), req.GetAddress(), !req.GetLearner())
 	return &hostpb.JoinResponse{}, asStatus(err)
 }
 

@@ -12,13 +12,15 @@ import (
 	"github.com/kvorum/kvorum/host/internal/hoststate"
 	"github.com/kvorum/kvorum/host/internal/probe"
 	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 // Add adds the member at address to the group, or updates its entry. The address must be valid. A
-// new member is a learner, and Run promotes it if vote is set.
+// new member is a learner, and Run promotes it if vote is set. If ifIndex is not 0 and the
+// configuration has another index, Add returns replica.ErrConfigChanged.
 func (m *Manager) Add(
-	ctx context.Context, name, address string, vote bool,
+	ctx context.Context, ifIndex group.Index, name, address string, vote bool,
 ) (group.MemberID, error) {
 	there, err := m.waitForHello(ctx, address)
 	if err != nil {
@@ -34,7 +36,7 @@ func (m *Manager) Add(
 	default:
 		m.cfg.Addresses.Learn(id, address) // the commit may need that member's vote
 		p := hoststate.Peer{Name: name, ID: id, Address: address, Promote: vote}
-		if err := m.addKnown(ctx, p); err != nil {
+		if err := m.addKnown(ctx, ifIndex, p); err != nil {
 			return id, err
 		}
 		// The leader invites only learners. A voter without a group is a founder that started late.
@@ -73,13 +75,16 @@ func (m *Manager) waitForHello(
 }
 
 // addKnown adds or updates the entry of a member whose ID is known.
-func (m *Manager) addKnown(ctx context.Context, p hoststate.Peer) error {
+func (m *Manager) addKnown(ctx context.Context, ifIndex group.Index, p hoststate.Peer) error {
 	for {
 		replaced := false
 		err := m.change(ctx, func(
 			b *hoststate.MemberTable, all []hoststate.Peer,
 		) (Change, error) {
 			replaced = false
+			if index, _ := m.cfg.State.Peers(); ifIndex != 0 && index != ifIndex {
+				return Change{}, replica.ErrConfigChanged
+			}
 			if slices.Contains(b.Removed, p.ID) {
 				return Change{}, hoststate.BadChange("%q was removed from the group: "+
 					"to add it again, stop it and delete its data directory", p.Name)
@@ -108,6 +113,7 @@ func (m *Manager) addKnown(ctx context.Context, p hoststate.Peer) error {
 		if err != nil || !replaced {
 			return err
 		}
+		ifIndex = 0 // the removal met the condition, so complete the replacement
 	}
 }
 
