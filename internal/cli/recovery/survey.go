@@ -333,7 +333,7 @@ func (s *Survey) readDirectory(source *Source, path string) error {
 		return usage.Errorf("%s belongs to a member that has not completed its migration from "+
 			"etcd: %s", path, forceNewAdvice)
 	}
-	// The identity in a copy names the Raft log of the original, which no lock protects.
+	// The identity in a copy names the Raft log of the original, which is unlocked while stopped.
 	if o, recorded := s.options, dir.Identity.LogDir; o.Rehearsal && path == o.DataDir &&
 		recorded != "" && recorded != o.LogDir {
 		return usage.Errorf("the rehearsal would overwrite the Raft log in %s, which may be the "+

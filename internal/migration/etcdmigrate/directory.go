@@ -180,7 +180,9 @@ func (p Target) migrate() (err error) {
 			datadir.ErrInUse)
 	}
 	if !isNew {
-		dir.SetLogDir(id.LogDir)
+		if err := dir.LockLogDir(id.LogDir); err != nil {
+			return err
+		}
 		if err := dir.Reset(); err != nil {
 			return err
 		}

@@ -23,7 +23,9 @@ func (p Target) reconcile(dir *datadir.Dir, id datadir.Identity) (migrate bool, 
 	if err := dir.CheckOneIdentity(id); err != nil {
 		return false, err
 	}
-	dir.SetLogDir(id.LogDir)
+	if err := dir.LockLogDir(id.LogDir); err != nil {
+		return false, err
+	}
 	live := liveFiles(p.FS, p.DataDir, id.LogDir)
 	l, err := p.listLive(live)
 	if err != nil {

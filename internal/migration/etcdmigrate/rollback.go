@@ -37,7 +37,9 @@ func Rollback(
 	if err != nil {
 		return nil, fmt.Errorf("data directory %s: %w", path, err)
 	}
-	dir.SetLogDir(id.LogDir)
+	if err := dir.LockLogDir(id.LogDir); err != nil {
+		return nil, err
+	}
 	live := liveFiles(fs, path, id.LogDir)
 	l, err := live.list()
 	if err != nil {

@@ -128,16 +128,18 @@ func CheckUsable(fs vfs.FS, path, walDir string) error {
 	return nil
 }
 
-// OpenDamaged locks a directory regardless of its contents.
+// OpenDamaged locks a directory and its --wal-dir, regardless of their contents.
 func OpenDamaged(fs vfs.FS, path, walDir string) (*Dir, error) {
 	d := locate(fs, path)
-	d.SetLogDir(walDir)
 	err := durable.MakeDir(fs, d.home)
 	if err == nil {
 		d.lock, err = lockDirectory(fs, d.home)
 	}
 	switch {
 	case err == nil:
+		if err := d.LockLogDir(walDir); err != nil {
+			return nil, errors.Join(err, d.Close())
+		}
 		return d, nil
 	case errors.As(err, new(*os.PathError)):
 		return nil, fmt.Errorf("data directory %s: %w (%w)", path, ErrUnusable, err)

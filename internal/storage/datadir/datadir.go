@@ -59,6 +59,8 @@ type Dir struct {
 	// and the database may then each be in either layout.
 	mixed bool
 	lock  io.Closer
+	// logLock is the lock of --wal-dir, or nil.
+	logLock io.Closer
 	// log and state, if set, override the paths of the Raft log and the database.
 	log, state string
 
@@ -100,8 +102,9 @@ func (d *Dir) open(known ...string) (*Dir, error) {
 	return d, nil
 }
 
-// Close releases the lock. Further calls do nothing.
+// Close releases the locks. Further calls do nothing.
 func (d *Dir) Close() error {
+	d.unlockLogDir()
 	lock := d.lock
 	if d.lock = nil; lock == nil {
 		return nil

@@ -29,3 +29,6 @@ func lockShared(path string) (io.Closer, error) {
 	}
 	return lockExclusive(path)
 }
+
+// lockWithoutFile returns nil, because directories cannot be locked here.
+func lockWithoutFile(string) (io.Closer, error) { return nil, nil }

@@ -3,8 +3,10 @@
 package datadir
 
 import (
+	"errors"
 	"io"
 	"os"
+	"syscall"
 
 	"github.com/kvorum/kvorum/internal/util/filelock"
 )
@@ -18,4 +20,15 @@ func lockExclusive(path string) (io.Closer, error) {
 // lockShared takes a read lock on the file at path. It does not need write permission.
 func lockShared(path string) (io.Closer, error) {
 	return filelock.Open(path, os.O_RDONLY, filelock.OFD, filelock.POSIX)
+}
+
+// lockWithoutFile takes an exclusive lock on a directory itself. Unlike a lock file, that needs no
+// disk space, and leaves nothing behind that root might own or that etcd would find in its WAL
+// directory. The result is nil if the file system cannot lock directories.
+func lockWithoutFile(dir string) (io.Closer, error) {
+	lock, err := filelock.Open(dir, os.O_RDONLY|syscall.O_DIRECTORY, filelock.Flock)
+	if p, ok := errors.AsType[*os.PathError](err); ok && p.Op == "lock" {
+		return nil, nil
+	}
+	return lock, err
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/filelock"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
@@ -29,6 +30,34 @@ func (d *Dir) SetLogDir(dir string) {
 	}
 }
 
+// LockLogDir is like SetLogDir, for a caller that changes the Raft log. It locks dir, if it exists,
+// until Close or the next call. The lock of the data directory is not enough, because a copy of
+// that directory refers to the same --wal-dir. In-memory file systems are not locked.
+func (d *Dir) LockLogDir(dir string) (err error) {
+	d.unlockLogDir()
+	if dir != "" && vfs.Root(d.fs) == vfs.Default {
+		d.logLock, err = lockWithoutFile(dir)
+	}
+	switch {
+	case errors.Is(err, filelock.ErrHeld):
+		return fmt.Errorf("%s: %w: another process has locked its --wal-dir %s: give each member "+
+			"its own --wal-dir; to use a copy of a member's data, copy both directories to "+
+			"another machine", d.path, ErrInUse, dir)
+	case err != nil && !isAbsent(err):
+		return unusable("Raft log directory "+dir, err,
+			"make it readable and writable, or specify another directory with --wal-dir")
+	}
+	d.SetLogDir(dir)
+	return nil
+}
+
+func (d *Dir) unlockLogDir() {
+	if d.logLock != nil {
+		_ = d.logLock.Close() // nothing was written
+		d.logLock = nil
+	}
+}
+
 // HasLog reports whether the Raft log has been created. From then on, the member may have voted or
 // acknowledged entries.
 func (d *Dir) HasLog() (bool, error) {
@@ -45,6 +74,8 @@ func (d *Dir) HasLog() (bool, error) {
 func (d *Dir) findLog(have *Identity, wanted string) (changed bool, err error) {
 	if changed, err = d.locateLog(have, wanted); changed {
 		err = d.makeLogDir(wanted)
+	} else if err == nil {
+		err = d.LockLogDir(wanted)
 	}
 	return changed, err
 }
@@ -113,7 +144,7 @@ func (d *Dir) checkLogUnused() error {
 		"data, move the log away or specify another --wal-dir", d.path, ErrForeign, path)
 }
 
-// makeLogDir creates the directory that --wal-dir specifies.
+// makeLogDir creates and locks the directory that --wal-dir specifies.
 func (d *Dir) makeLogDir(dir string) error {
 	if dir == "" {
 		return nil
@@ -122,7 +153,7 @@ func (d *Dir) makeLogDir(dir string) error {
 		return unusable("Raft log directory "+dir, err,
 			"make it writable, or specify another directory with --wal-dir")
 	}
-	return nil
+	return d.LockLogDir(dir)
 }
 
 // CheckLogUnused returns an error if a new member at path cannot keep its Raft log in walDir.

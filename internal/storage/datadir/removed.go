@@ -35,7 +35,9 @@ func Forget(fs vfs.FS, path string, cluster uint64) error {
 			ErrForeign, id.Cluster, cluster)
 	}
 	if err == nil {
-		d.SetLogDir(id.LogDir)
+		err = d.LockLogDir(id.LogDir)
+	}
+	if err == nil {
 		err = errors.Join(d.Reset(), d.removeBootstrapFiles())
 	}
 	if err == nil {

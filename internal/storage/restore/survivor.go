@@ -46,7 +46,9 @@ func (s Survivor) Recover(ctx context.Context, j *Job) (kept string, err error) 
 	if err != nil {
 		return "", err
 	}
-	dir.SetLogDir(id.LogDir)
+	if err := dir.LockLogDir(id.LogDir); err != nil {
+		return "", err
+	}
 	j.Member, id.Name = id.Member, cmp.Or(id.Name, s.Name)
 	if j.Plan.Stores[0].Action != Restore {
 		return "", j.Plan.CreateClusters(ctx, dir.ClustersPath())
