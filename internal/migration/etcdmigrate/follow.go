@@ -95,7 +95,10 @@ func (p Target) join(join Join) (err error) {
 		Cluster: join.Cluster, Member: group.MemberID(join.ID), Name: p.Name, Joined: true,
 		LogDir: p.LogDir, Etcd: datadir.Etcd{Following: true, Replayed: true},
 	}
-	if err := errors.Join(dir.PrepareLog(p.LogDir), dir.Unguard(id)); err != nil {
+	if err := dir.PrepareLog(p.LogDir); err != nil {
+		return err
+	}
+	if err := dir.Unguard(id); err != nil {
 		return err
 	}
 	if err := dir.Write(id); err != nil { // not Complete, so a restart creates etcd's files
