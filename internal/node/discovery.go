@@ -26,7 +26,8 @@ const srvTimeout = 30 * time.Second
 func (s *starter) observeDiscovered(ctx context.Context, o *observation) {
 	f := &o.Founding
 	f.Allowed = s.disk.State == startup.Empty &&
-		(s.Set == nil || s.Set.Ordinal()-s.observePods(ctx).First() < s.Entry.Expect)
+		(s.Set == nil || s.Set.Ordinal()-s.observePods(ctx).First() < s.Entry.Expect ||
+			s.expect != nil && s.expect.MayBootstrap()) // even if the first ordinal has changed
 	if err := s.serveCandidate(f.Allowed); err != nil {
 		o.Cluster = startup.Cluster{Slot: startup.Mismatch, Err: bootstrapError(err)}
 		return

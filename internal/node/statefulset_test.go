@@ -1,12 +1,14 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/cluster/statefulset"
 	"github.com/kvorum/kvorum/internal/node/startup"
 )
@@ -53,6 +55,33 @@ func TestFirstKubernetesResponseDecidesWhetherAPodBootstraps(t *testing.T) {
 		out, pending, err := s.expect.Step(nil, nil)
 		if err != nil || (out.Begin != nil) != c.want {
 			t.Errorf("%+v: initial members %v, pending %q, %v", c, out.Begin, pending, err)
+		}
+	}
+}
+
+type noPeers struct{ bootstrap.Source }
+
+func (noPeers) Lookup(context.Context) ([]bootstrap.Address, error) { return nil, nil }
+
+// A deleted StatefulSet has no first ordinal. Founding.Allowed must remain set, because it enables
+// the checks for an earlier cluster.
+func TestInitialMemberOfADeletedStatefulSet(t *testing.T) {
+	t.Setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
+	t.Setenv("KUBERNETES_SERVICE_PORT", "0")
+	set, err := statefulset.New("a", "a-5")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, founder := range []bool{false, true} {
+		s := newStarter(vfs.NewMem())
+		s.Set, s.Entry = set, Entry{Expect: 3, Source: noPeers{}}
+		s.disk.State, s.pods.expires = startup.Empty, time.Now().Add(time.Hour)
+		if err := s.serveCandidate(founder); err != nil {
+			t.Fatal(err)
+		}
+		var o observation
+		if s.observeDiscovered(t.Context(), &o); o.Founding.Allowed != founder {
+			t.Errorf("initial member %t: %+v", founder, o.Founding)
 		}
 	}
 }

@@ -106,6 +106,9 @@ func (e *Expect) AllowBootstrap() error {
 	return nil
 }
 
+// MayBootstrap reports whether Step can make this member an initial member.
+func (e *Expect) MayBootstrap() bool { return !e.cfg.OnlyJoins }
+
 // ServeHTTP returns this member's Candidate. It is served at CandidatePath on the peer addresses
 // until the member starts.
 func (e *Expect) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
