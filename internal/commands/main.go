@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
+	"github.com/kvorum/kvorum/internal/util/secret"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -29,7 +30,7 @@ func Main() {
 		daemon.AbortOnPanic()
 	}
 	args := slices.Clone(cmdutil.CommandLine(os.Args))
-	daemon.HideSecrets(os.Args)
+	secret.HideArguments(os.Args) // /debug/vars and pprof show them without authentication
 	os.Exit(RunUntilSignal(args, os.Stdin, os.Stdout, os.Stderr))
 }
 

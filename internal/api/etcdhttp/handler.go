@@ -232,7 +232,7 @@ func (c Config) serveMigration(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, memberspb.Migration{Phase: cmp.Or(m.Phase, "native"), Held: m.Held})
 }
 
-// serveVars serves the process's expvar variables. daemon.HideSecrets has already removed the
+// serveVars serves the process's expvar variables. secret.HideArguments has already removed the
 // secrets from the command line of the kvorum binary.
 func (c Config) serveVars(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json; charset=utf-8")

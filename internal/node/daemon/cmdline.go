@@ -7,7 +7,7 @@ import (
 	"unsafe"
 )
 
-// arguments are the original strings of os.Args, whose elements HideSecrets replaces.
+// arguments are the original strings of os.Args, whose elements secret.HideArguments replaces.
 var arguments = slices.Clone(os.Args)
 
 // MaskArgument overwrites a flag value in the command line that ps and /proc show, and

@@ -4,9 +4,7 @@ import (
 	"context"
 	"os"
 	"os/signal"
-	"regexp"
 	"runtime/debug"
-	"strings"
 	"syscall"
 )
 
@@ -16,34 +14,6 @@ import (
 func AbortOnPanic() {
 	if os.Getenv("GOTRACEBACK") == "" {
 		debug.SetTraceback("crash")
-	}
-}
-
-var (
-	// secretFlag matches the flags whose whole value may be a secret.
-	secretFlag = regexp.MustCompile(`(?i)^-.*(password|secret|token|-user|-headers?)$`)
-	// urlCredentials matches the user and password of a URL, also when that URL is percent-encoded
-	// inside another one. It extends to the last @, because passwords may contain any character.
-	urlCredentials = regexp.MustCompile(`(?is)(://|%3A%2F%2F).*(@|%40)`)
-	// secretParameter matches the parameters of a URL whose value may be a secret.
-	secretParameter = regexp.MustCompile(
-		`(?i)([?&][\w.-]*(?:password|secret|token|signature|credential|key)[\w.-]*=)[^&]*`)
-)
-
-// HideSecrets removes passwords and tokens from the arguments, because /debug/vars and
-// /debug/pprof/cmdline show os.Args without authentication.
-func HideSecrets(args []string) {
-	const hidden = "(hidden)"
-	for i, arg := range args {
-		switch name, _, whole := strings.Cut(arg, "="); {
-		case !secretFlag.MatchString(name):
-			arg = urlCredentials.ReplaceAllString(arg, "${1}"+hidden+"${2}")
-			args[i] = secretParameter.ReplaceAllString(arg, "${1}"+hidden)
-		case whole:
-			args[i] = name + "=" + hidden
-		case i+1 < len(args):
-			args[i+1] = hidden
-		}
 	}
 }
 

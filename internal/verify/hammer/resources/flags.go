@@ -5,8 +5,8 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"io"
-	"regexp"
-	"strings"
+
+	"github.com/kvorum/kvorum/internal/util/secret"
 )
 
 // Flags returns the command-line arguments of the member at endpoint, without the program name and
@@ -26,28 +26,6 @@ func Flags(ctx context.Context, endpoint string, config *tls.Config) []string {
 	if err != nil || len(vars.Cmdline) == 0 {
 		return nil
 	}
-	return withoutSecrets(vars.Cmdline[1:])
-}
-
-var (
-	// secretFlag matches the names of flags whose value may contain a secret.
-	secretFlag = regexp.MustCompile(`(?i)^-.*(password|secret|token$|-user$)`)
-	// userInURL matches the credentials in a URL.
-	userInURL = regexp.MustCompile(`://[^/]*@`)
-)
-
-// withoutSecrets redacts secrets, so that a report can be shared.
-func withoutSecrets(args []string) []string {
-	const hidden = "(hidden)"
-	for i, arg := range args {
-		switch name, _, whole := strings.Cut(arg, "="); {
-		case !secretFlag.MatchString(name):
-			args[i] = userInURL.ReplaceAllLiteralString(arg, "://"+hidden+"@")
-		case whole:
-			args[i] = name + "=" + hidden
-		case i+1 < len(args):
-			args[i+1] = hidden
-		}
-	}
-	return args
+	secret.HideArguments(vars.Cmdline)
+	return vars.Cmdline[1:]
 }

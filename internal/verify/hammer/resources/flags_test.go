@@ -14,7 +14,8 @@ func TestFlagsHaveNoSecrets(t *testing.T) {
 			"a --unsafe-no-fsync",
 		`{"cmdline": ["x", "--discovery-password", "-1", "--join-user=a:b", "--password"]}`: "" +
 			"--discovery-password (hidden) --join-user=(hidden) --password",
-		`{"cmdline": ["x", "--archive=s3://a:b@c/d@e"]}`: "--archive=s3://(hidden)@c/d@e",
+		`{"cmdline": ["x", "--archive=s3://a:b/c@d?token=e"]}`: "--archive=" +
+			"s3://(hidden)@d?token=(hidden)",
 		`{"cmdline": ["x", "--discovery-token=a", "--auth-token-ttl=3"]}`: "--discovery-token=" +
 			"(hidden) --auth-token-ttl=3",
 		`{"cmdline": []}`: "",
