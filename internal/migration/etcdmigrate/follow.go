@@ -60,7 +60,10 @@ func (p Target) shouldFollow(from *etcddir.Directory) (bool, error) {
 			return false, err
 		}
 	}
-	return p.Hold || hasPeers(from), nil
+	if p.Hold {
+		return true, nil
+	}
+	return hasPeers(from)
 }
 
 // FollowerDiskBytes returns the free disk space that a member needs to follow etcd. It keeps
@@ -69,19 +72,22 @@ func (p Target) shouldFollow(from *etcddir.Directory) (bool, error) {
 func FollowerDiskBytes(databaseBytes int64) int64 { return databaseBytes*23/10 + 128<<20 }
 
 // hasPeers reports whether the cluster has, or may be about to get, a second member.
-func hasPeers(from *etcddir.Directory) bool {
+func hasPeers(from *etcddir.Directory) (bool, error) {
 	if len(from.Members) != 1 || from.Members[0].ID != from.Log.Member {
-		return true
+		return true, nil
 	}
-	tail, _ := from.Tail() // CheckContents has reported any error
+	tail, err := from.Tail()
+	if err != nil {
+		return false, err
+	}
 	members := from.Membership()
 	for _, e := range tail {
 		c, err := etcddir.DecodeChange(e)
 		if err == nil && c.ID != from.Log.Member && members.Apply(c, 0) {
-			return true
+			return true, nil
 		}
 	}
-	return false
+	return false, nil
 }
 
 // join initializes the directory of a new member.
