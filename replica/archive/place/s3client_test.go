@@ -78,6 +78,23 @@ func TestRotatedCredentialsFile(t *testing.T) {
 	must(t, list(t, s))
 }
 
+func TestCredentialProcessOutputIsRedacted(t *testing.T) {
+	_, place := newBucket(t)
+	unsetenv(t, "AWS_ACCESS_KEY_ID")
+	for _, profile := range []string{
+		"[default]",
+		"[default]\nrole_arn = arn:aws:iam::000000000000:role/r\nsource_profile = p\n[profile p]",
+	} {
+		replaceFile(t, os.Getenv("AWS_CONFIG_FILE"),
+			profile+"\ncredential_process = echo hunter2\n")
+		err := list(t, mustOpen(t, place))
+		wantError(t, err, "the output of credential_process")
+		if strings.Contains(fmt.Sprint(err), "hunter2") {
+			t.Errorf("the error contains the secret: %v", err)
+		}
+	}
+}
+
 // serveInstanceRole makes the fake an instance metadata service too. It issues the bucket's
 // current access key, and counts how often.
 func serveInstanceRole(fake *fakeS3) (issued *int) {

@@ -141,6 +141,10 @@ func (p explainedProvider) Retrieve(ctx context.Context) (aws.Credentials, error
 	operation, _ := errors.AsType[*smithy.OperationError](err)
 	var text string
 	switch {
+	case strings.Contains(err.Error(), "parse failed of process output"):
+		// The SDK's error quotes the output, including the secret key. It has no distinct type.
+		text = "failed to parse the output of credential_process: the command must print only a " +
+			"JSON object, with a numeric Version and any Expiration in RFC 3339 format"
 	case usesMetadata && !p.instanceRole:
 		text = "no credentials were found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, set " +
 			"AWS_PROFILE, or add instance-role=true to the URL to use the role of an EC2 instance"
