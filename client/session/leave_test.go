@@ -169,3 +169,28 @@ func lockWithinAMinute(t *testing.T, s *Session, name string) (*Turn, error) {
 	defer cancel()
 	return s.Lock(ctx, name)
 }
+
+func TestCanceledLockLeavesAfterAnEarlierKeyWasDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newStore()
+		s := opened(t, cluster, Config{})
+		lost, err := s.Lock(t.Context(), "l")
+		if err != nil {
+			t.Fatal(err)
+		}
+		deletion := &pb.TxnRequest{Success: []*pb.RequestOp{deleteOp(lost.Key)}}
+		_, err1 := cluster.Txn(t.Context(), deletion)
+		_, err2 := opened(t, cluster, Config{}).Lock(t.Context(), "l")
+		if err := errors.Join(err1, err2); err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := s.Lock(ctx, "l"); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatal(err)
+		}
+		if cluster.find(lost.Key) >= 0 {
+			t.Error("the key of the canceled Lock is still queued")
+		}
+	})
+}

@@ -82,9 +82,10 @@ func (s *Session) Campaign(ctx context.Context, name string, value []byte) (*Tur
 func (s *Session) acquire(
 	ctx context.Context, name string, value []byte, update bool,
 ) (*Turn, error) {
-	_, had := s.queued.Load(string(s.newTurn(name).Key))
+	token, had := s.queued.Load(string(s.newTurn(name).Key))
 	t, err := s.enqueue(ctx, name, value, update)
 	if err == nil {
+		had = token == t.Token // the earlier key may have been deleted
 		err = t.Wait(ctx, nil)
 	}
 	switch {
