@@ -148,6 +148,7 @@ func (e *Expirer) Granted(now time.Time, l Lease) {
 		i = &item{id: l.ID, heapIndex: -1}
 		e.items[l.ID] = i
 	}
+	delete(e.pending, l.ID) // the batch holds an earlier lease with this ID
 	e.set(i, now, seconds(l.TTL))
 	chans.Signal(e.wake)
 }
@@ -157,6 +158,15 @@ func (e *Expirer) Revoked(id ID) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.forget(id)
+}
+
+// Expired stops tracking a lease of the batch in flight, unless its ID has been granted again.
+func (e *Expirer) Expired(id ID) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.pending[id] {
+		e.forget(id)
+	}
 }
 
 func (e *Expirer) forget(id ID) {

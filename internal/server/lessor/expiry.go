@@ -104,7 +104,7 @@ func (l *Lessor) commitBatch(ctx context.Context, b lease.Batch) bool {
 	l.expired.Add(uint64(len(b.Expired)))
 	for i, id := range b.Expired {
 		if _, ok := l.member.Store().LookUpLease(id); !ok {
-			l.tracker.Revoked(id)
+			l.tracker.Expirer.Expired(id)
 			if l.cfg.Expired != nil {
 				l.cfg.Expired(id, keys[i])
 			}

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"slices"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -66,5 +67,41 @@ func TestEndOfALeaseIsReported(t *testing.T) {
 	l.commitBatch(t.Context(), lease.Batch{Term: 1, Expired: []lease.ID{1}})
 	if l.Revoked(1); !slices.Equal(keys, []string{"k"}) || revoked != 1 {
 		t.Errorf("expired with the keys %q; lease %d is revoked", keys, revoked)
+	}
+}
+
+// racingLeader is a leader whose store calls a function after each lookup of a lease.
+type racingLeader struct {
+	ordering
+	afterLookup func()
+}
+
+func (m *racingLeader) Store() Store { return racingStore{m.store, m.afterLookup} }
+
+type racingStore struct {
+	Store
+	afterLookup func()
+}
+
+func (s racingStore) LookUpLease(id lease.ID) (lease.Lease, bool) {
+	defer s.afterLookup()
+	return s.Store.LookUpLease(id)
+}
+
+func TestLeaseGrantedRightAfterItsExpiryIsTracked(t *testing.T) {
+	for _, again := range []bool{false, true} {
+		m := &racingLeader{ordering: ordering{newLeading(t), t}}
+		l := New(Config{Member: m})
+		m.afterLookup = func() {
+			if again {
+				l.Granted(lease.Lease{ID: 1, TTL: 3600})
+			}
+		}
+		m.apply(t, &pb.InternalRaftRequest{LeaseGrant: &pb.LeaseGrantRequest{ID: 1, TTL: 60}})
+		l.tracker.Expirer.Start(time.Now().Add(-time.Hour), 1, 0, m.store.Leases)
+		l.commitBatch(t.Context(), l.tracker.Expirer.Take(time.Now()))
+		if left, _, err := l.Remaining(1); (err == nil) != again || again && left < time.Minute {
+			t.Errorf("granted again: %t; remaining TTL: %v, %v", again, left, err)
+		}
 	}
 }
