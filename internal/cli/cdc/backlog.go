@@ -1,6 +1,7 @@
 package cdc
 
 import (
+	"cmp"
 	"context"
 	"sync"
 
@@ -27,6 +28,9 @@ type chunk struct {
 	done int64
 	// changes is true if the chunk contains more than progress lines.
 	changes bool
+	// resync is the reason for the full state that the chunk contains a part of, or "". It is
+	// also "" for an archive's base snapshot, which a restarted feed sends again in any case.
+	resync string
 }
 
 // backlog is a bounded queue of chunks between the source and the delivering goroutine.
@@ -84,6 +88,7 @@ func (b *backlog) take(limit int) (chunk, bool) {
 		}
 		all.lines = append(all.lines, next.lines...)
 		all.done, all.changes = next.done, all.changes || next.changes
+		all.resync = cmp.Or(all.resync, next.resync)
 	}
 	clear(b.chunks[:n])
 	b.chunks = b.chunks[n:]

@@ -367,6 +367,12 @@ func (d *delivery) deliver(ctx context.Context) error {
 // send delivers one batch and records what the consumer has acknowledged.
 func (d *delivery) send(ctx context.Context, p chunk) error {
 	d.progress.sending(p)
+	if p.resync != "" { // the consumer discards its data, so archived changes no longer suffice
+		d.progress.resync = p.resync
+		if d.checkpoint != nil {
+			d.checkpoint.resync = p.resync
+		}
+	}
 	if err := d.target.deliver(ctx, p.lines); err != nil {
 		return err
 	}

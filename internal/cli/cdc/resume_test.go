@@ -2,6 +2,7 @@ package cdc
 
 import (
 	"encoding/json"
+	"errors"
 	"io"
 	"os"
 	"strings"
@@ -69,4 +70,31 @@ func TestRestoreDuringNewSession(t *testing.T) {
 			t.Errorf("after %s: state %q, next revision %d", sent, s.resync, s.next)
 		}
 	}
+}
+
+// writerFunc passes each write to a function.
+type writerFunc func(text string) error
+
+func (w writerFunc) Write(b []byte) (int, error) { return len(b), w(string(b)) }
+
+// TestInterruptedStateIsRepeated checks that a consumer that may have discarded its data receives
+// all keys again, even if the compacted changes have become available in an archive.
+func TestInterruptedStateIsRepeated(t *testing.T) {
+	c, location := startArchived(t)
+	from := c.put("a", "b")
+	last := c.put("c", "d")
+	c.compact(last)
+	awaitArchived(t, location, last)
+	f := Flags{To: Stdout, Name: "n", From: from, Batch: 1, Progress: time.Hour}
+	failing := writerFunc(func(string) error { return io.ErrClosedPipe })
+	err := f.Run(t.Context(), c.client, requestMax, failing, io.Discard)
+	if !errors.Is(err, io.ErrClosedPipe) {
+		t.Fatalf("Run returned: %v", err)
+	}
+	f.Archive = location
+	r := c.run(f)
+	if got := r.next(); !strings.Contains(got, `"reason":"compacted"`) {
+		t.Errorf("the first line is %s", got)
+	}
+	r.end()
 }

@@ -309,7 +309,7 @@ func (s *source) emitStateFrom(
 				lines, keys = append(lines, l), keys+1
 			}
 		}
-		p := chunk{changes: true}
+		p := chunk{changes: true, resync: s.resync}
 		if !resp.More {
 			p.done = request.Revision
 			lines = append(lines, line{Type: lineStateEnd, Revision: p.done, Keys: &keys})
