@@ -147,7 +147,7 @@ func (f Flags) Run(
 		shown: terminal.NewProgress(errOut),
 	}
 	defer d.clear()
-	for {
+	for restarted := false; ; restarted = true {
 		err := d.runSession(ctx)
 		if errors.Is(err, errReplaced) {
 			d.progress.resync = replacedReason
@@ -157,7 +157,7 @@ func (f Flags) Run(
 			return nil
 		case errors.Is(err, session.ErrLost), errors.Is(err, session.ErrDeleted),
 			errors.Is(err, errReplaced), errors.Is(err, errFileChanged),
-			d.progress.started && isRetryable(err):
+			(restarted || d.progress.started) && isRetryable(err):
 			d.note("%v; restarting the change feed", err)
 		default:
 			return err

@@ -1,6 +1,7 @@
 package cdc
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"io"
@@ -97,4 +98,29 @@ func TestInterruptedStateIsRepeated(t *testing.T) {
 		t.Errorf("the first line is %s", got)
 	}
 	r.end()
+}
+
+// TestStandbySurvivesOutage checks that a standby that has lost its queue position keeps retrying
+// while the cluster is down.
+func TestStandbySurvivesOutage(t *testing.T) {
+	c, stop := startMember(t, t.TempDir(), "")
+	queue := keyOf("n", "turn")
+	c.put(queue + "/holder")
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	notes := writerFunc(func(note string) error {
+		switch {
+		case strings.Contains(note, "is already delivering"):
+			all := deleteOp(queue + "/")
+			all.GetRequestDeleteRange().RangeEnd = []byte(queue + "0")
+			c.txn(all)
+		case strings.Contains(note, "while waiting"):
+			stop()
+		case strings.Contains(note, "failed to grant lease"):
+			cancel()
+		}
+		return nil
+	})
+	f := Flags{To: Stdout, Name: "n", Batch: 1, Progress: time.Hour}
+	must(t, f.Run(ctx, c.client, 10*time.Second, io.Discard, notes))
 }
