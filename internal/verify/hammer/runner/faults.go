@@ -50,8 +50,8 @@ func (f *faultFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.dir, "dir", devcluster.DefaultDir,
 		"directory of the kvorum up cluster that --faults acts on")
 	flags.StringVar(&f.lab, "lab", "",
-		"start a temporary cluster that supports network and disk faults (requires Linux and "+
-			"root); --lab=PATH runs another kvorum or etcd binary")
+		"start a temporary cluster that supports network and disk faults (those require "+
+			"Linux and root); --lab=PATH runs another kvorum or etcd binary")
 	flags.Lookup("lab").NoOptDefVal = ownProgram
 	flags.IntVar(&f.labSize, "lab-size", defaultLabSize, "number of members in the --lab cluster")
 	flags.StringVar(&f.labFlags, "lab-flags", "",
