@@ -368,9 +368,9 @@ func (d *delivery) deliver(ctx context.Context) error {
 func (d *delivery) send(ctx context.Context, p chunk) error {
 	d.progress.sending(p)
 	if p.resync != "" { // the consumer discards its data, so archived changes no longer suffice
-		d.progress.resync = p.resync
-		if d.checkpoint != nil {
-			d.checkpoint.resync = p.resync
+		d.progress.resync, d.unconfirmed = p.resync, chunk{}
+		if err := d.checkpoint.beginResync(ctx, p.resync); err != nil && !isRetryable(err) {
+			return err
 		}
 	}
 	if err := d.target.deliver(ctx, p.lines); err != nil {

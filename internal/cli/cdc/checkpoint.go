@@ -144,6 +144,16 @@ func (p *checkpoint) migrate(ctx context.Context) (*pb.RangeResponse, error) {
 	return resp, err
 }
 
+// beginResync saves the reason for a full state, before its first line is delivered. After a
+// failure, the save remains due.
+func (p *checkpoint) beginResync(ctx context.Context, reason string) error {
+	if p == nil || !p.persistent || p.resync == reason {
+		return nil
+	}
+	p.resync = reason
+	return p.save(ctx)
+}
+
 // acknowledged records a delivered chunk. Like due, it may be called on a nil checkpoint.
 func (p *checkpoint) acknowledged(delivered chunk) {
 	if p == nil {
