@@ -572,8 +572,11 @@ func TestRecallOfADiskNeedsLittleMemory(t *testing.T) {
 	before, state := heap(), host.OnDisk(set)
 	_, err = host.Recall(within(t), store, archive.Point{}, state)
 	d.must(err)
-	if grown := heap() - before; grown > size/2 {
-		t.Errorf("a state of %d MiB holds %d MiB of heap", size>>20, grown>>20)
+	// The database may start with a compaction, which holds buffers until it completes.
+	for ctx := within(t); heap()-before > size/2; {
+		if ctx.Err() != nil {
+			t.Fatalf("a state of %d MiB holds %d MiB of heap", size>>20, (heap()-before)>>20)
+		}
 	}
 	if left, err := os.ReadDir(temp); err != nil || len(left) > 0 {
 		t.Errorf("without Forget, Recall would leave %v (%v)", left, err)
