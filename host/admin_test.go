@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -149,7 +150,8 @@ func TestPreviousIndexAfterWaiting(t *testing.T) {
 		time.Sleep(time.Second)                // the last promotion completes
 		index := await(add("a", 0)).GetIndex() // a no-op returns the current index
 		conditional, unconditional := add("d", index), add("e", 0)
-		time.Sleep(time.Second) // both operations pass the first check
+		time.Sleep(time.Second)
+		synctest.Wait() // both operations have passed the first check
 		d.must(g.members["a"].Demote(ctx, "c"))
 		g.start("d", host.Config{})
 		g.start("e", host.Config{})
