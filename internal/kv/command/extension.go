@@ -23,6 +23,9 @@ type Extension struct {
 	Term group.Term
 	// Expired lists leases to revoke, each in its own revision. It requires a Term.
 	Expired []lease.ID
+	// GrantIndexes, if set, holds the expected lease.Lease.GrantIndex for each lease of an expiry
+	// or a checkpoint, in the same order. It must not be set below lease.GrantIndexLevel.
+	GrantIndexes []uint64
 	// Disk is the ID of a member's data directory. It is set in the command with which the member
 	// publishes its name and client URLs. Term may be 0 in that command.
 	Disk string
@@ -103,6 +106,21 @@ var annotations = []*codec{
 		decode: func(e *Extension, b []byte) bool {
 			e.Attribution = b
 			return attribution.Valid(b)
+		},
+	},
+	{
+		field: 2008, kind: protowire.BytesType,
+		encode: func(e *Extension) (b []byte) {
+			for _, index := range e.GrantIndexes {
+				b = binary.BigEndian.AppendUint64(b, index)
+			}
+			return b
+		},
+		decode: func(e *Extension, b []byte) bool {
+			for ; len(b) >= 8; b = b[8:] {
+				e.GrantIndexes = append(e.GrantIndexes, binary.BigEndian.Uint64(b))
+			}
+			return len(b) == 0
 		},
 	},
 }

@@ -50,6 +50,7 @@ type Expirer struct {
 // item holds the deadlines of one lease.
 type item struct {
 	id         ID
+	grantIndex uint64
 	expiry     time.Time
 	checkpoint time.Time // time of the next checkpoint; zero if none is due before expiry
 	heapIndex  int       // position in queue; -1 if not queued
@@ -68,7 +69,9 @@ type Batch struct {
 	Term uint64
 	// Expired lists the leases to revoke.
 	Expired []ID
-	// Checkpoints lists leases with their remaining TTLs.
+	// GrantIndexes holds the grant index of each lease in Expired.
+	GrantIndexes []uint64
+	// Checkpoints lists leases with their remaining TTLs and grant indexes.
 	Checkpoints []Lease
 }
 
@@ -100,7 +103,7 @@ func (e *Expirer) Start(now time.Time, term uint64, grace time.Duration, list fu
 	e.notifyChanged()
 	for _, l := range leases {
 		if e.items[l.ID] == nil {
-			e.items[l.ID] = &item{id: l.ID, heapIndex: -1}
+			e.items[l.ID] = &item{id: l.ID, grantIndex: l.GrantIndex, heapIndex: -1}
 			e.set(e.items[l.ID], now, seconds(l.Left())+grace)
 		}
 	}
@@ -148,6 +151,7 @@ func (e *Expirer) Granted(now time.Time, l Lease) {
 		i = &item{id: l.ID, heapIndex: -1}
 		e.items[l.ID] = i
 	}
+	i.grantIndex = l.GrantIndex
 	delete(e.pending, l.ID) // the batch holds an earlier lease with this ID
 	e.set(i, now, seconds(l.TTL))
 	chans.Signal(e.wake)
@@ -244,6 +248,7 @@ func (e *Expirer) Take(now time.Time) Batch {
 			left := i.expiry.Sub(now)
 			b.Checkpoints = append(b.Checkpoints, Lease{
 				ID: i.id, Remaining: max(1, int64((left+time.Second-1)/time.Second)),
+				GrantIndex: i.grantIndex,
 			})
 			e.set(i, now, left)
 			e.pending[i.id] = true
@@ -256,6 +261,7 @@ func (e *Expirer) Take(now time.Time) Batch {
 		keys += n
 		heap.Pop(&e.queue)
 		b.Expired = append(b.Expired, i.id)
+		b.GrantIndexes = append(b.GrantIndexes, i.grantIndex)
 		e.pending[i.id] = true
 	}
 	if !b.Empty() {

@@ -14,6 +14,9 @@ import (
 // MaxTTL is the maximum TTL of a lease in seconds, as in etcd.
 const MaxTTL = 9_000_000_000
 
+// GrantIndexLevel is the feature level from which Lease.GrantIndex is stored and sent.
+const GrantIndexLevel = 4
+
 // Errors for rejected lease requests.
 var (
 	// ErrExists is returned for a grant whose ID is already in use.
@@ -38,6 +41,10 @@ type Lease struct {
 	// Remaining is the remaining TTL in seconds at the last checkpoint, or 0 if there has been no
 	// checkpoint since the last keep-alive.
 	Remaining int64
+	// GrantIndex is the index of the entry that granted the lease, which distinguishes leases with
+	// the same ID. It is 0 for a lease that was imported or granted below GrantIndexLevel. Compare
+	// it only for equality, because a restored cluster starts a new Raft log.
+	GrantIndex uint64
 }
 
 // Left returns the minimum number of seconds that a new leader must allow the lease.
@@ -175,11 +182,15 @@ func RecordKey(id ID) []byte {
 	return binary.BigEndian.AppendUint64([]byte(RecordPrefix), uint64(id))
 }
 
-// AppendRecord appends the Pebble value of a lease: the granted TTL and the remaining TTL, as two
-// unsigned varints.
+// AppendRecord appends the Pebble value of a lease: the granted TTL, the remaining TTL and, unless
+// it is 0, the grant index, as unsigned varints.
 func AppendRecord(b []byte, l Lease) []byte {
 	b = binary.AppendUvarint(b, uint64(l.TTL))
-	return binary.AppendUvarint(b, uint64(l.Remaining))
+	b = binary.AppendUvarint(b, uint64(l.Remaining))
+	if l.GrantIndex != 0 {
+		b = binary.AppendUvarint(b, l.GrantIndex)
+	}
+	return b
 }
 
 // DecodeRecord decodes a lease from its Pebble key and value.
@@ -195,13 +206,14 @@ func DecodeRecord(key, value []byte) (Lease, error) {
 		return malformed()
 	}
 	remaining, m := binary.Uvarint(value[n:])
-	if m <= 0 || n+m != len(value) || ttl == 0 || ttl > MaxTTL || remaining > ttl {
+	if m <= 0 || ttl == 0 || ttl > MaxTTL || remaining > ttl {
 		return malformed()
 	}
 	l := Lease{
 		ID: ID(binary.BigEndian.Uint64(key[len(RecordPrefix):])), TTL: int64(ttl),
 		Remaining: int64(remaining),
 	}
+	l.GrantIndex, _ = binary.Uvarint(value[n+m:]) // invalid or extra bytes fail the next check
 	if l.ID == 0 || string(AppendRecord(nil, l)) != string(value) {
 		return malformed()
 	}

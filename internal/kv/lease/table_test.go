@@ -48,6 +48,10 @@ func TestRecordFormat(t *testing.T) {
 	if got, want := hex.EncodeToString(AppendRecord(nil, l)), "ac02"+"05"; got != want {
 		t.Errorf("value %s, want %s", got, want)
 	}
+	l.GrantIndex = 129
+	if got, want := hex.EncodeToString(AppendRecord(nil, l)), "ac02"+"05"+"8101"; got != want {
+		t.Errorf("value with a grant index %s, want %s", got, want)
+	}
 	key := RecordKey(l.ID)
 	for name, c := range map[string]struct{ key, value []byte }{
 		"short key":       {key[:14], []byte{1, 0}},
@@ -58,6 +62,8 @@ func TestRecordFormat(t *testing.T) {
 		"no remaining":    {key, []byte{1}},
 		"more than TTL":   {key, []byte{1, 2}},
 		"longer":          {key, []byte{1, 0, 0}},
+		"torn index":      {key, []byte{1, 0, 0x81}},
+		"after the index": {key, []byte{1, 0, 1, 1}},
 		"a longer varint": {key, []byte{0x81, 0x00, 0}},
 		"varint overflow": {key, append([]byte{1}, bytes.Repeat([]byte{0xff}, 11)...)},
 		"TTL too large":   {key, AppendRecord(nil, Lease{TTL: MaxTTL + 1})},
@@ -79,7 +85,7 @@ func TestLoad(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	want := []Lease{{ID: 1, TTL: 1}, {ID: 2, TTL: MaxTTL, Remaining: MaxTTL}}
+	want := []Lease{{ID: 1, TTL: 1}, {ID: 2, TTL: MaxTTL, Remaining: MaxTTL, GrantIndex: 129}}
 	for _, l := range want {
 		set(l.ID, AppendRecord(nil, l))
 	}

@@ -165,9 +165,9 @@ func (a *applier) execute(c *command.Command, needResponse bool) (proto.Message,
 	case *pb.LeaseRevokeRequest:
 		return asMessage(a.leaseRevoke(r))
 	case *pb.LeaseCheckpointRequest:
-		return asMessage(a.leaseCheckpoint(r))
+		return asMessage(a.leaseCheckpoint(r, c.GrantIndexes))
 	case *command.Expiry:
-		return asMessage(a.expire(*r))
+		return asMessage(a.expire(*r, c.GrantIndexes))
 	case *command.Autopilot:
 		return nil, a.changeAutopilot(c.Request, r)
 	case *command.CatalogChange:

@@ -60,6 +60,9 @@ func (a *applier) leaseGrant(r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, e
 	if a.leases.exists(l.ID) {
 		return nil, ErrLeaseExists
 	}
+	if a.level.load() >= lease.GrantIndexLevel {
+		l.GrantIndex = a.index
+	}
 	if err := a.leases.put(l); err != nil {
 		return nil, err
 	}
@@ -92,9 +95,9 @@ func (a *applier) revoke(id lease.ID, keys []string) error {
 
 // expire revokes the leases, each in its own revision, as if they had been revoked one at a time.
 // It skips leases that no longer exist.
-func (a *applier) expire(ids []lease.ID) (*pb.LeaseRevokeResponse, error) {
-	for _, id := range ids {
-		if !a.leases.exists(id) {
+func (a *applier) expire(ids []lease.ID, grantIndexes []uint64) (*pb.LeaseRevokeResponse, error) {
+	for i, id := range ids {
+		if l, ok := a.leases.table.Get(id); !ok || reusesID(l, grantIndexes, i) {
 			continue
 		}
 		a.NextTxn()
@@ -108,11 +111,11 @@ func (a *applier) expire(ids []lease.ID) (*pb.LeaseRevokeResponse, error) {
 // leaseCheckpoint records the remaining TTLs of leases and skips leases that no longer exist. A
 // remaining TTL is capped at the granted TTL, and 0 stands for the full TTL.
 func (a *applier) leaseCheckpoint(
-	r *pb.LeaseCheckpointRequest,
+	r *pb.LeaseCheckpointRequest, grantIndexes []uint64,
 ) (*pb.LeaseCheckpointResponse, error) {
-	for _, c := range r.Checkpoints {
+	for i, c := range r.Checkpoints {
 		l, ok := a.leases.table.Get(lease.ID(c.GetID()))
-		if !ok {
+		if !ok || reusesID(l, grantIndexes, i) {
 			continue
 		}
 		remaining := max(0, min(c.GetRemaining_TTL(), l.TTL))
@@ -125,6 +128,12 @@ func (a *applier) leaseCheckpoint(
 		}
 	}
 	return &pb.LeaseCheckpointResponse{Header: revisionHeader(a.Revision())}, nil
+}
+
+// reusesID reports whether l is a later lease with the same ID as the command's i-th lease, which
+// ended while the command was in flight. A command without grant indexes matches by ID alone.
+func reusesID(l lease.Lease, grantIndexes []uint64, i int) bool {
+	return i < len(grantIndexes) && grantIndexes[i] != l.GrantIndex
 }
 
 // Lease returns a lease and its attached keys in sorted order. ok is false if the lease does not

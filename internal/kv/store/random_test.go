@@ -187,6 +187,7 @@ func (s *script) compareLeases() {
 		}
 		for _, l := range list {
 			_, keys, _ := st.Lease(l.ID)
+			l.GrantIndex = 0 // the model has no Raft log
 			if want := s.model.leases[int64(l.ID)]; l != want ||
 				!slices.Equal(keys, s.model.keysOf(int64(l.ID))) {
 				s.fail("store %d has lease %+v with keys %q, want %+v with %q", i, l, keys, want,

@@ -86,7 +86,7 @@ func (l *Lessor) commitBatch(ctx context.Context, b lease.Batch) bool {
 	if len(b.Expired) > 0 {
 		decided := l.retryInTerm(ctx, func() error {
 			return l.order(ctx, &pb.InternalRaftRequest{}, command.Extension{
-				Term: term, Expired: b.Expired,
+				Term: term, Expired: b.Expired, GrantIndexes: b.GrantIndexes,
 			})
 		})
 		if !decided {
@@ -94,8 +94,12 @@ func (l *Lessor) commitBatch(ctx context.Context, b lease.Batch) bool {
 		}
 	}
 	if len(b.Checkpoints) > 0 {
+		ext := command.Extension{Term: term}
+		for _, c := range b.Checkpoints {
+			ext.GrantIndexes = append(ext.GrantIndexes, c.GrantIndex)
+		}
 		decided := l.retryInTerm(ctx, func() error {
-			return l.order(ctx, checkpoints(b.Checkpoints), command.Extension{Term: term})
+			return l.order(ctx, checkpoints(b.Checkpoints), ext)
 		})
 		if !decided {
 			return false
@@ -135,6 +139,9 @@ func (l *Lessor) retryInTerm(ctx context.Context, f func() error) bool {
 // order proposes a command that is valid only in the leader's term, which the extension specifies.
 func (l *Lessor) order(ctx context.Context, req *pb.InternalRaftRequest,
 	o command.Extension) error {
+	if l.member.Store().FeatureLevel() < lease.GrantIndexLevel {
+		o.GrantIndexes = nil
+	}
 	command.SetExtension(req, o)
 	return l.member.Order(ctx, req)
 }

@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/replica/group"
@@ -102,6 +103,59 @@ func TestLeaseGrantedRightAfterItsExpiryIsTracked(t *testing.T) {
 		l.commitBatch(t.Context(), l.tracker.Expirer.Take(time.Now()))
 		if left, _, err := l.Remaining(1); (err == nil) != again || again && left < time.Minute {
 			t.Errorf("granted again: %t; remaining TTL: %v, %v", again, left, err)
+		}
+	}
+}
+
+// TestBatchSkipsALeaseThatReusesAnID replaces lease 1 while a batch for leases 1 to 3 is in flight.
+func TestBatchSkipsALeaseThatReusesAnID(t *testing.T) {
+	const ttl = 3600
+	for name, c := range map[string]struct {
+		oldLevel, newLevel uint64 // feature levels at the first and second grant of lease 1
+		elapsed            time.Duration
+		want               [3]int64 // remaining TTLs; 0 if the lease does not exist
+	}{
+		"expiry":            {4, 4, time.Hour, [3]int64{ttl, 0, 0}},
+		"checkpoint":        {4, 4, 59 * time.Minute, [3]int64{ttl, 60, 60}},
+		"across an upgrade": {3, 4, time.Hour, [3]int64{ttl, 0, 0}},
+		"as in 0.4.0":       {3, 3, time.Hour, [3]int64{0, 0, 0}},
+	} {
+		m := ordering{newLeading(t), t}
+		l := New(Config{Member: m})
+		upgrade := func(level uint64) {
+			m.applyEncoded(t, command.EncodeUpgrade(command.Upgrade{
+				Level: level, ConfigIndex: m.store.MemberTable().ConfigIndex,
+			}))
+		}
+		grant := func(id int64) {
+			m.apply(t, &pb.InternalRaftRequest{LeaseGrant: &pb.LeaseGrantRequest{ID: id, TTL: ttl}})
+			granted, _ := m.store.LookUpLease(lease.ID(id))
+			l.Granted(granted)
+		}
+		upgrade(c.oldLevel)
+		grant(1)
+		grant(2)
+		now := time.Now()
+		l.tracker.Expirer.Start(now, 1, 0, m.store.Leases)
+		grant(3)
+		third, _ := m.store.LookUpLease(3)
+		if _, _, err := l.tracker.Expirer.Renew(now, third); err != nil { // aligns the deadlines
+			t.Fatal(err)
+		}
+		b := l.tracker.Expirer.Take(now.Add(c.elapsed))
+
+		upgrade(c.newLevel)
+		m.apply(t, &pb.InternalRaftRequest{LeaseRevoke: &pb.LeaseRevokeRequest{ID: 1}})
+		l.Revoked(1)
+		grant(1)
+		l.commitBatch(t.Context(), b)
+
+		var got [3]int64
+		for _, found := range m.store.Leases() {
+			got[found.ID-1] = found.Left()
+		}
+		if got != c.want {
+			t.Errorf("%s: remaining TTLs %v, want %v", name, got, c.want)
 		}
 	}
 }

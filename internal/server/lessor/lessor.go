@@ -18,6 +18,7 @@ import (
 
 // Store is the part of store.Store that a Lessor uses.
 type Store interface {
+	FeatureLevel() uint64
 	Lease(id lease.ID) (l lease.Lease, keys []string, ok bool)
 	LeaseKeyCount(id lease.ID) int
 	Leases() []lease.Lease

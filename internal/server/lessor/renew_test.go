@@ -49,6 +49,11 @@ func (m leading) apply(t *testing.T, req *pb.InternalRaftRequest) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	m.applyEncoded(t, data)
+}
+
+func (m leading) applyEncoded(t *testing.T, data []byte) {
+	t.Helper()
 	pos := m.store.Position()
 	pos.Index++
 	e := group.Entry{Index: pos.Index, Term: pos.Term, Commands: [][]byte{data}}
