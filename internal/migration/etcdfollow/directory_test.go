@@ -5,6 +5,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -167,6 +168,47 @@ func TestStartAfterARollback(t *testing.T) {
 	start(blocked, blocked, "3.6.5")
 	start(blocked, blocked, "3.6.5")
 	start(nil, nil, "")
+}
+
+// failEachOpen calls do repeatedly. In call n, only the nth open of the named file fails.
+func failEachOpen(fs vfs.FS, name string, do func(vfs.FS)) {
+	for n := int32(1); ; n++ {
+		var opens atomic.Int32
+		do(errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpOpen && fs.PathBase(op.Path) == name && opens.Add(1) == n {
+				return errorfs.ErrInjected
+			}
+			return nil
+		})))
+		if opens.Load() < n {
+			return
+		}
+	}
+}
+
+func TestReadErrorDoesNotHideARollback(t *testing.T) {
+	mem := etcdDirectory(t, 1, twoURLs)
+	_, err := targetOn(mem).PrepareFollower(nil)
+	must(t, err)
+	changeIdentity(t, mem, func(id *datadir.Identity) { id.Etcd.Database++ })
+	failEachOpen(mem, "db", func(fs vfs.FS) {
+		target := targetOn(fs)
+		target.Preflight = func(*etcddir.Directory) error { return errors.New("blocked") }
+		if _, err := target.PrepareFollower(nil); err == nil {
+			t.Fatal("the preflight checks were skipped")
+		}
+	})
+}
+
+func TestReadErrorDoesNotHideAFollower(t *testing.T) {
+	mem := etcdDirectory(t, 1, twoURLs)
+	_, err := targetOn(mem).PrepareFollower(nil)
+	must(t, err)
+	failEachOpen(mem, "IDENTITY", func(fs vfs.FS) {
+		if following, err := targetOn(fs).PrepareFollower(nil); err == nil && !following {
+			t.Fatal("the directory does not follow etcd")
+		}
+	})
 }
 
 // TestDatabaseAheadOfTheWAL starts a member after etcd has applied an entry that it had not synced.

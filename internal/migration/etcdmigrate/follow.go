@@ -34,8 +34,11 @@ func (p Target) PrepareFollower(join *Join) (following bool, err error) {
 			return false, err
 		}
 	}
-	// An error in the identity is reported when the directory is opened.
 	id, err := datadir.ReadIdentity(p.FS, p.DataDir)
+	if err != nil && !errors.Is(err, datadir.ErrForeign) && HasEtcdData(p.FS, p.DataDir) {
+		return false, err
+	}
+	// A member without etcd's files cannot follow. Opening its directory reports any error.
 	return err == nil && id.Etcd.Following, nil
 }
 
@@ -156,7 +159,10 @@ func (p Target) reconcileFollower(
 	if !p.follow && p.Hold {
 		return false, fmt.Errorf("data directory %s: %w", p.DataDir, errHeldForce)
 	}
-	rolledBack := p.etcdHasRun(id)
+	rolledBack, err := p.etcdHasRun(id)
+	if err != nil {
+		return false, err
+	}
 	if rolledBack {
 		id.Etcd.Version = "" // etcd may have been upgraded
 	}
@@ -167,11 +173,13 @@ func (p Target) reconcileFollower(
 	return false, p.resumeFollower(dir, id, rolledBack)
 }
 
-// etcdHasRun reports whether etcd's database has changed since a follower last recorded it. An
-// unreadable database is reported when it is opened.
-func (p Target) etcdHasRun(id datadir.Identity) bool {
+// etcdHasRun reports whether etcd's database has changed since it was recorded in id.
+func (p Target) etcdHasRun(id datadir.Identity) (bool, error) {
+	if id.Etcd.Database == 0 { // not recorded; a joining member may have no database yet
+		return false, nil
+	}
 	txID, err := etcddir.LastTxID(p.FS, p.DataDir)
-	return err == nil && id.Etcd.Database != 0 && txID != id.Etcd.Database
+	return err == nil && txID != id.Etcd.Database, err
 }
 
 // resumeFollower makes Kvorum's database consistent with etcd's files. After a rollback, it repeats
