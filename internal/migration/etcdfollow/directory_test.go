@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
@@ -237,6 +238,37 @@ func TestOfflineCutover(t *testing.T) {
 	exists, logErr := raftlog.Exists(fs, datadir.LogPath(fs, "d"))
 	if must(t, err, logErr); following || !exists {
 		t.Errorf("following: %v, Raft log: %v", following, exists)
+	}
+}
+
+// TestOfflineCutoverKeepsEtcdsVersion checks that the recorded version survives an accepted or a
+// rejected --force-new-cluster, unless etcd has run since.
+func TestOfflineCutoverKeepsEtcdsVersion(t *testing.T) {
+	rejected := errors.New("rejected")
+	for name, c := range map[string]struct {
+		check       error
+		etcdCommits uint64
+		want        string
+	}{
+		"accepted":                {nil, 0, "3.6.5"},
+		"rejected":                {rejected, 0, "3.6.5"},
+		"rejected, then etcd ran": {rejected, 1, ""},
+	} {
+		fs := etcdDirectory(t, 1, twoURLs)
+		_, err := targetOn(fs).PrepareFollower(nil)
+		must(t, err)
+		changeIdentity(t, fs, func(id *datadir.Identity) { id.Etcd.Version = "3.6.5" })
+		force := targetOn(fs)
+		force.CheckMembers = func(group.MemberID, []store.Member) error { return c.check }
+		if err := force.Prepare(); !errors.Is(err, c.check) {
+			t.Fatalf("%s: got %v, want %v", name, err, c.check)
+		}
+		changeIdentity(t, fs, func(id *datadir.Identity) { id.Etcd.Database += c.etcdCommits })
+		_, err = targetOn(fs).PrepareFollower(nil)
+		id, readErr := datadir.ReadIdentity(fs, "d")
+		if must(t, err, readErr); id.Etcd.Version != c.want {
+			t.Errorf("%s: got version %q, want %q", name, id.Etcd.Version, c.want)
+		}
 	}
 }
 

@@ -179,6 +179,11 @@ func (p Target) migrate() (err error) {
 		return fmt.Errorf("data directory %s: %w: another process is migrating it", p.DataDir,
 			datadir.ErrInUse)
 	}
+	if ran, err := p.etcdHasRun(id); err != nil {
+		return err
+	} else if ran {
+		id.Etcd.Version = "" // etcd may have been upgraded since the previous attempt
+	}
 	if !isNew {
 		if err := dir.LockLogDir(id.LogDir); err != nil {
 			return err
@@ -191,13 +196,14 @@ func (p Target) migrate() (err error) {
 		return err
 	}
 	if follow {
-		return p.followInto(dir, from)
+		return p.followInto(dir, from, id.Etcd.Version)
 	}
 	p.Rules.Version = cmp.Or(p.Rules.Version, id.Etcd.Version)
-	return p.migrateInto(dir, from)
+	return p.migrateInto(dir, from, id.Etcd.Version)
 }
 
-func (p Target) migrateInto(dir *datadir.Dir, from *etcddir.Directory) error {
+// migrateInto migrates an etcd member in place. version is etcd's recorded release, or "".
+func (p Target) migrateInto(dir *datadir.Dir, from *etcddir.Directory, version string) error {
 	if p.CheckMembers != nil {
 		var members []store.Member
 		for _, m := range from.Members {
@@ -217,7 +223,9 @@ func (p Target) migrateInto(dir *datadir.Dir, from *etcddir.Directory) error {
 	id := datadir.Identity{
 		Cluster: from.Log.Cluster, Member: group.MemberID(from.Log.Member), Name: p.Name,
 		Joined: true, LogDir: p.LogDir,
-		Etcd: datadir.Etcd{Database: from.Database.TxID(), Fingerprint: digest, Replayed: true},
+		Etcd: datadir.Etcd{
+			Database: from.Database.TxID(), Fingerprint: digest, Replayed: true, Version: version,
+		},
 	}
 	if err := dir.Write(id); err != nil { // not Complete yet, so a restart repeats the migration
 		return err

@@ -116,12 +116,12 @@ func (p Target) join(join Join) (err error) {
 	return p.resumeFollower(dir, id, false)
 }
 
-// followInto starts the rolling migration of an etcd member.
-func (p Target) followInto(dir *datadir.Dir, from *etcddir.Directory) error {
+// followInto starts the rolling migration of an etcd member. version is as for migrateInto.
+func (p Target) followInto(dir *datadir.Dir, from *etcddir.Directory, version string) error {
 	id := datadir.Identity{
 		Cluster: from.Log.Cluster, Member: group.MemberID(from.Log.Member), Name: p.Name,
 		Joined: true, Complete: true, LogDir: p.LogDir,
-		Etcd: datadir.Etcd{Following: true, Replayed: true},
+		Etcd: datadir.Etcd{Following: true, Replayed: true, Version: version},
 	}
 	return p.derive(dir, id, from)
 }
