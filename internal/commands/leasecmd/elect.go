@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/session"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
+	"github.com/kvorum/kvorum/internal/commands/cmdutil"
 	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -72,6 +73,7 @@ func (c *electCommand) run(cmd *cobra.Command, args []string) error {
 	defer conn.Close()
 	c.errOut = cmd.ErrOrStderr()
 	if len(args) == 1 {
+		defer cmdutil.ExitIfCanceled(cmd.Context())() // an observer has nothing to release
 		return c.observe(cmd.Context(), cmd.OutOrStdout(), conn, args[0])
 	}
 	ctx, stop := daemon.NotifyHangup(cmd.Context())
