@@ -133,6 +133,8 @@ func TestLogElsewhere(t *testing.T) {
 		{"", "w", "w", ""}, // the log has been moved
 		{"w", "v", "v", ""},
 		{"w", "v", "w v", "start the member with --wal-dir w"}, // the copy may be outdated
+		{"w", "v", "w v", "copy both directories to another machine"},
+		{"w", "", "w", "copy both directories to another machine"},
 		{"w", "v", "", "check that its disk is mounted"},
 		{"new", "w", "", ""},
 		{"new", "w", "w", "specify another --wal-dir"},

@@ -111,6 +111,11 @@ func (d *Dir) locateLog(have *Identity, wanted string) (changed bool, err error)
 	} else if wanted != "" {
 		remedy += ", or move the log to " + d.LogPath() + " first"
 	}
+	if hasLog && have.LogDir != "" { // a copy cannot be distinguished from a moved directory
+		remedy += ". If this data directory is a copy and the original is still needed, copy " +
+			"both directories to another machine instead: writes to a shared Raft log also " +
+			"change the original"
+	}
 	return false, fmt.Errorf("data directory %s: %w (%s): %s", d.path, ErrLogElsewhere, recorded,
 		remedy)
 }
