@@ -276,7 +276,10 @@ func (c *Cluster) act(action string, i int, more launch) error {
 	case action == "pause" && state == procs.Paused:
 		return fail("the node is already paused")
 	case action == "pause":
-		return m.Pause()
+		if err := m.Pause(); err != nil {
+			return err
+		}
+		return m.AwaitPaused(readyTimeout)
 	case action == "resume" && state != procs.Paused:
 		return fail("the node is not paused")
 	case action == "resume":

@@ -260,6 +260,22 @@ func (m *Member) Stop(grace time.Duration) error {
 // connections stay open but get no responses.
 func (m *Member) Pause() error { return m.setPaused("pause", true, suspend) }
 
+// AwaitPaused waits until Pause has taken effect. Linux delivers the signal to one thread, and the
+// others keep serving requests while that thread waits for the CPU or the disk.
+func (m *Member) AwaitPaused(timeout time.Duration) error {
+	for expired := time.After(timeout); !isSuspended(m.PID()); {
+		select {
+		case <-time.After(time.Millisecond):
+		case <-m.Done():
+			return fmt.Errorf("pause %s: %w", m.Name, ErrNotRunning)
+		case <-expired:
+			return fmt.Errorf("%s has not paused within %v: check whether its disk has stalled",
+				m.Name, timeout)
+		}
+	}
+	return nil
+}
+
 // Resume continues a paused process with SIGCONT.
 func (m *Member) Resume() error { return m.setPaused("resume", false, wake) }
 
