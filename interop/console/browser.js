@@ -59,7 +59,10 @@ export function launch() {
 export function collectErrors(page) {
   /** @type {string[]} */
   const out = [];
-  page.on('pageerror', (error) => out.push(String(error.stack ?? error)));
+  page.on('pageerror', (error) => {
+    console.error(error); // the test may time out before it checks the list
+    out.push(String(error.stack ?? error));
+  });
   page.on('console', (message) => {
     const refused = message.text().startsWith('Failed to load resource');
     if (message.type() === 'error' && !refused) out.push(message.text());

@@ -232,10 +232,9 @@ test('log entries, elections and load are updated live', async () => {
   assert.deepEqual(watches, [], 'the page reads the values of all changes');
 
   await cluster.run('kvorum up pause node2 node3');
-  const blocked = cluster.put('jobs/slow', 'x').catch(() => {}); // it may time out
   await page.getByRole('status').filter({ hasText: 'No quorum' }).waitFor();
+  await assert.rejects(cluster.put('jobs/slow', 'x'), /request timed out/);
   await cluster.resume('node2', 'node3');
-  await blocked;
   await page.locator('.slow li', { hasText: /Put jobs\/slow.*waited for / }).waitFor();
   watch.abort();
   assert.deepEqual(errors, []);
