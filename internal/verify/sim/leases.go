@@ -135,7 +135,9 @@ func (k *leaseKeeper) tick() {
 func (k *leaseKeeper) proposeExpiry(b lease.Batch) {
 	m := k.m
 	req := &pb.InternalRaftRequest{}
-	command.SetExtension(req, command.Extension{Term: group.Term(b.Term), Expired: b.Expired})
+	command.SetExtension(req, command.Extension{
+		Term: group.Term(b.Term), Expired: b.Expired, GrantIndexes: b.GrantIndexes,
+	})
 	statemachine.Sign(req, m.w.asRoot(m))
 	r := &request{
 		op:      history.Operation{Kind: statemachine.KindLease, Node: m.id.String()},
