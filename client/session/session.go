@@ -87,8 +87,11 @@ type Session struct {
 	running sync.WaitGroup // runKeepAlive and runCleanup
 	// until is the earliest time at which the lease can expire.
 	until atomic.Pointer[time.Time]
-	// queued maps the key of each Turn that has not left its queue to the Turn's token.
-	queued sync.Map
+	// mu guards calls, queued and additions to leaving. It is not held during requests.
+	mu    sync.Mutex
+	calls map[string]callGroup // by key
+	// queued maps the key of each Turn that a caller has received, and not left, to its token.
+	queued map[string]int64
 	// leaving maps a key to the Turn whose deletion has started, but is not confirmed. Its Token is
 	// 0 if it is not known whether the key was created. leaveFailed wakes runCleanup.
 	leaving     sync.Map
@@ -121,7 +124,7 @@ func open(ctx context.Context, c kvClient, cfg Config) (*Session, error) {
 	s := &Session{
 		retrier: retrier{client: c, timeout: cfg.RequestTimeout}, lease: resp.ID,
 		ttl: time.Duration(resp.TTL) * time.Second, leaveFailed: make(chan struct{}, 1),
-		exclusive: cfg.ExclusiveLocks,
+		exclusive: cfg.ExclusiveLocks, calls: map[string]callGroup{}, queued: map[string]int64{},
 	}
 	k := renewer{
 		client: c, lease: s.lease, timeout: s.timeout, notice: cfg.Notice,

@@ -71,8 +71,8 @@ func (s *Session) reserve(ctx context.Context, name string) (unreserve func(), _
 
 // Campaign blocks until the session wins the named election, and publishes value to observers.
 // Leadership ends with Leave or when the session ends. On error, the session leaves the queue
-// unless it was already queued before the call. As in etcd, a second Campaign by the same session
-// updates the value and keeps the queue position and the fencing token.
+// unless an earlier or concurrent call uses the position. As in etcd, a second Campaign by the same
+// session updates the value and keeps the queue position and the fencing token.
 func (s *Session) Campaign(ctx context.Context, name string, value []byte) (*Turn, error) {
 	return s.acquire(ctx, name, value, true)
 }
@@ -82,28 +82,14 @@ func (s *Session) Campaign(ctx context.Context, name string, value []byte) (*Tur
 func (s *Session) acquire(
 	ctx context.Context, name string, value []byte, update bool,
 ) (*Turn, error) {
-	token, had := s.queued.Load(string(s.newTurn(name).Key))
+	key, had := s.beginCall(name)
 	t, err := s.enqueue(ctx, name, value, update)
 	if err == nil {
-		had = token == t.Token // the earlier key may have been deleted
 		err = t.Wait(ctx, nil)
 	}
-	switch {
-	case err == nil:
-		return t, nil
-	case had, t == nil && ctx.Err() == nil: // rejected, so no key was created
-		return nil, err
-	}
-	// Delete the key so that it does not block other waiters. It may exist even if the response to
-	// enqueue was lost.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.timeout)
-	defer cancel()
-	if t != nil {
-		return nil, errors.Join(err, t.Leave(ctx))
-	}
-	t = s.newTurn(name)
-	s.leaving.LoadOrStore(string(t.Key), t)
-	return nil, errors.Join(err, s.cleanUpAfter(s.finishLeaving(ctx, string(t.Key))))
+	// The key may exist even if the response to enqueue was lost.
+	unknown := t == nil && ctx.Err() != nil && !had
+	return s.endCall(ctx, key, callResult{turn: t, err: err, unknown: unknown})
 }
 
 // cleanUpAfter wakes runCleanup if a deletion has failed, and returns the deletion's error.
@@ -183,7 +169,9 @@ func (s *Session) newTurn(name string) *Turn {
 // leadership. A session has at most one position per queue, so a second call only updates the
 // value. After an error, the session may still be queued until it ends.
 func (s *Session) Queue(ctx context.Context, name string, value []byte) (*Turn, error) {
-	return s.enqueue(ctx, name, value, true)
+	key, _ := s.beginCall(name)
+	t, err := s.enqueue(ctx, name, value, true)
+	return s.endCall(ctx, key, callResult{turn: t, err: err})
 }
 
 // enqueue creates the session's key. If the key exists, update selects whether it gets
@@ -221,7 +209,6 @@ func (s *Session) enqueue(
 	if err != nil {
 		return nil, err
 	}
-	s.queued.Store(string(t.Key), t.Token)
 	return t, nil
 }
 
@@ -325,9 +312,12 @@ func (t *Turn) Leave(ctx context.Context) error {
 
 func (t *Turn) deleteKey(ctx context.Context) error {
 	key := string(t.Key)
-	if t.session.queued.CompareAndDelete(key, t.Token) {
+	t.session.mu.Lock()
+	if t.session.queued[key] == t.Token {
+		delete(t.session.queued, key)
 		t.session.leaving.Store(key, t)
 	}
+	t.session.mu.Unlock()
 	err := t.doIfQueued(ctx, deleteOp(t.Key))
 	if err != nil && !errors.Is(err, ErrDeleted) {
 		return err
