@@ -6,7 +6,7 @@
 // A State is an immutable set of users and roles. It has its own auth revision, which increases
 // with every change. While commands are applied, a Writer builds the next State and produces the
 // records that go into the same batch as the commands' other changes. All members have the same
-// State at the same index.
+// State at the same index. A State also has the latest sign-outs, which do not change its revision.
 //
 // # Authorization
 //

@@ -17,6 +17,7 @@ import (
 //
 //	mauth          enabled (1 byte, 0 or 1) | auth revision (8 bytes, big-endian)
 //	mauth/r/NAME   a role, as an authpb.Role
+//	mauth/s        the digests of signed-out tokens, oldest first; from SignOutLevel
 //	mauth/u/NAME   a user, as an authpb.User with the bcrypt hash of the password
 //
 // A database without any of them has the auth state of a new cluster.
@@ -24,6 +25,8 @@ const (
 	// The keys of all auth records are in the range [RecordPrefix, RecordEnd).
 	RecordPrefix = "mauth"
 	RecordEnd    = "mauth0"
+	// SignOutKey must not exist below SignOutLevel, because older releases reject it.
+	SignOutKey = RecordPrefix + "/s"
 
 	rolePrefix = RecordPrefix + "/r/"
 	userPrefix = RecordPrefix + "/u/"
@@ -54,6 +57,9 @@ func (w *Writer) Records(set func(key, value []byte) error, remove func(key []by
 		if err := record(userPrefix+name, w.state.users[name], set, remove); err != nil {
 			return err
 		}
+	}
+	if w.signOutsChanged {
+		return set([]byte(SignOutKey), w.state.signOuts.record)
 	}
 	return nil
 }
@@ -89,6 +95,10 @@ func (s *State) load(key string, value []byte) error {
 			return fmt.Errorf("%w: header has %d bytes", ErrMalformed, len(value))
 		}
 		s.enabled, s.revision = value[0] == 1, binary.BigEndian.Uint64(value[1:])
+		return nil
+	}
+	if key == SignOutKey && len(value)%digestBytes == 0 {
+		s.signOuts = newSignOuts(slices.Clone(value))
 		return nil
 	}
 	if name, ok := strings.CutPrefix(key, rolePrefix); ok {

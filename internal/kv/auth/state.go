@@ -24,6 +24,7 @@ type State struct {
 	roles map[string]*authpb.Role
 	// compiled caches the merged permissions of each user.
 	compiled *sync.Map // user -> *permissions
+	signOuts signOuts
 }
 
 // permissions holds the ranges that a user may read and write through all of its roles.

@@ -9,7 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Table is the complete content of a State, for import and export.
+// Table is the content of a State, for import and export. It omits the sign-outs, which matter only
+// to open streams.
 type Table struct {
 	Enabled  bool
 	Revision uint64

@@ -16,11 +16,15 @@ import (
 
 // Writer builds the next State while commands are applied. It is not safe for concurrent use.
 type Writer struct {
+	// FeatureLevel is the feature level as of the next command.
+	FeatureLevel uint64
+
 	state   *State
 	private bool // state is a private copy that this Writer may modify
 	// users and roles hold the names whose records were changed or deleted.
-	users, roles map[string]bool
-	tokens       []TokenChange
+	users, roles    map[string]bool
+	tokens          []TokenChange
+	signOutsChanged bool
 }
 
 // TokenChange is an effect of an applied command on simple tokens. The first field that is set
@@ -62,7 +66,7 @@ func (w *Writer) unshare() {
 		s := w.state
 		w.state = &State{
 			enabled: s.enabled, revision: s.revision, users: maps.Clone(s.users),
-			roles: maps.Clone(s.roles),
+			roles: maps.Clone(s.roles), signOuts: s.signOuts,
 		}
 		w.private, w.users, w.roles = true, make(map[string]bool), make(map[string]bool)
 	}
@@ -137,6 +141,7 @@ func (w *Writer) authenticate(
 	change := TokenChange{Token: token, User: r.Name}
 	if _, revoked, ok := strings.Cut(r.SimpleToken, revokeMark); ok && revoked != "" {
 		change = TokenChange{Revoke: revoked}
+		w.signOut(revoked)
 	}
 	// An etcd member that issues JSON Web Tokens logs its logins without a prefix. The token would
 	// be easy to guess.

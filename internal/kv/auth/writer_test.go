@@ -204,6 +204,7 @@ func TestMalformedRecords(t *testing.T) {
 		{"mauth/u/a", "\x0a\x01b"}, {"mauth/r/a", "\xff"}, {"mauth/x/a", ""}, {"mauth/", ""},
 		{"mauth/r/a", "\x0a\x01b"},                   // another name
 		{"mauth/u/a", "\x0a\x01a\x1a\x01y\x1a\x01x"}, // unsorted roles
+		{"mauth/s", "partial digest"},
 	} {
 		if _, err := Load(records{c.key: []byte(c.value)}.each); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%q = %q: %v", c.key, c.value, err)

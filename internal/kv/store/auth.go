@@ -80,6 +80,7 @@ func (a *applier) changeAuth(
 	c *command.Command, data []byte,
 ) (resp proto.Message, done bool, err error) {
 	req := c.Request
+	a.auth.FeatureLevel = a.level.load()
 	if grant := req.AuthRoleGrantPermission; grant != nil && c.Replayed {
 		if done, err = true, a.auth.ReplayGrant(grant); err == nil {
 			resp = &pb.AuthRoleGrantPermissionResponse{}

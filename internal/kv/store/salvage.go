@@ -320,6 +320,9 @@ func (r *Salvaged) takeLaterAuth(g *generation, pos group.Position) error {
 	if r.LaterAuth = r.CopyErr == nil && err == nil && copied.Index > pos.Index; !r.LaterAuth {
 		return nil
 	}
+	if g.level.load() < auth.SignOutLevel { // the upgrade may be in the lost part of the Raft log
+		delete(r.copied, auth.SignOutKey)
+	}
 	err = g.db.DeleteRange([]byte(auth.RecordPrefix), []byte(auth.RecordEnd), pebble.NoSync)
 	for key, value := range r.copied {
 		if strings.HasPrefix(key, auth.RecordPrefix) {

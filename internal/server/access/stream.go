@@ -73,7 +73,7 @@ func (s *StreamAccess) Recheck(check func(*auth.State, auth.Identity) error) err
 	// again.
 	hash, _ := table.PasswordHash(p.user)
 	if !p.byCertificate && !bytes.Equal(hash, p.passwordHash) ||
-		p.token != "" && s.authorizer.simple.Revoked(p.token) {
+		p.token != "" && (s.authorizer.simple.Revoked(p.token) || table.SignedOut(p.token)) {
 		return auth.ErrInvalidToken
 	}
 	return nil
