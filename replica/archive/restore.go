@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -132,6 +133,9 @@ func (c *Catalog) plan(p Point, read markReader) (*plan, error) {
 			first = err
 		}
 	}
+	if out == nil && len(c.Histories) > 1 && !p.before(newest.Bases[0].Mark) {
+		first = cmp.Or(c.errGap(p), first) // first describes only the newest history
+	}
 	if r := c.lastLocked(); out == nil && r != nil {
 		return nil, fmt.Errorf("%w; it may be in a part of the archive that cannot be decrypted: "+
 			"%w", first,
@@ -141,6 +145,28 @@ func (c *Catalog) plan(p Point, read markReader) (*plan, error) {
 		return nil, first
 	}
 	return out, nil
+}
+
+// errGap names the restorable states around a point that no history contains. It returns nil if
+// none follows the point.
+func (c *Catalog) errGap(p Point) error {
+	spans := c.Spans()
+	i := len(spans)
+	for i > 0 && !p.before(spans[i-1].From) {
+		i--
+	}
+	if i == len(spans) {
+		return nil
+	}
+	next := spans[i].From
+	if i == 0 {
+		return fmt.Errorf("%w: state %s: the archive begins at %s, %s", ErrNoSuchState, p,
+			formatTime(next.Time), next.state())
+	}
+	last := spans[i-1].To
+	return fmt.Errorf("%w: state %s: the archive has a gap between %s (%s) and %s (%s): choose an "+
+		"earlier or a later point", ErrNoSuchState, p, formatTime(last.Time), last.state(),
+		formatTime(next.Time), next.state())
 }
 
 // SizeOf returns the sizes in bytes of the base snapshot and of the log that Restore would read for
