@@ -170,9 +170,7 @@ func (j *Job) assess(l *Loaded, later []laterAuth) error {
 		if other.catalog != nil {
 			l.LaterCatalog = other.catalog
 		}
-		if !other.mayBeOlder || other.Revision >= own.Auth.Revision {
-			reopened = append(reopened, reopenedAccess(own.Auth, other.Table)...)
-		}
+		reopened = append(reopened, other.reopenedBy(own.Auth)...)
 	}
 	l.Reopens = len(reopened) > 0
 	for _, warning := range append(l.Warnings, reopened...) {

@@ -71,3 +71,30 @@ func TestExcessiveBumpIsDeclined(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestEstimateWarnsOfReopenedAccess(t *testing.T) {
+	m := bootstrap(t)
+	fs, before, after := m.Store.FS, Directory{Path: "before"}, Directory{Path: m.DataDir}
+	m.write(enableAuth[0])
+	must(t, m.close(), datadir.Copy(fs, m.DataDir, before.Path))
+	m.open()
+	m.write(enableAuth[1:]...)
+	must(t, m.close())
+	for name, c := range map[string]struct {
+		source    Source
+		kept      Directory
+		warning   string
+		needsLoad bool
+	}{
+		"later copy":                 {before, after, "full access", false},
+		"equal copy":                 {after, after, "", false},
+		"archive":                    {&Archive{}, after, "", true},
+		"archive, no authentication": {&Archive{}, before, "", false},
+	} {
+		j := &Job{Plan: NewPlan(), Source: c.source, Later: []Evidence{c.kept}}
+		got := j.EstimateAccess(t.Context(), fs)
+		if got != c.needsLoad || !hasOnly(j.Plan.Warnings, c.warning) {
+			t.Errorf("%s: needs load: %t, warnings %q", name, got, j.Plan.Warnings)
+		}
+	}
+}

@@ -46,6 +46,14 @@ type laterAuth struct {
 	catalog    map[uint64]string // of an Archive
 }
 
+// reopenedBy is like reopenedAccess, but ignores a copy that is older than restored.
+func (l laterAuth) reopenedBy(restored auth.Table) []string {
+	if l.mayBeOlder && l.Revision < restored.Revision {
+		return nil
+	}
+	return reopenedAccess(restored, l.Table)
+}
+
 func (d Directory) latestAuth(_ context.Context, opts store.Options) (laterAuth, error) {
 	opts.Dir = datadir.StatePath(opts.FS, d.Path)
 	table, err := store.ReadAuthCopy(opts)
@@ -73,6 +81,35 @@ func (j *Job) CompareWithKept(fs vfs.FS, dataDir string) {
 	for _, kept := range all {
 		j.Later = append(j.Later, Directory{Path: kept.Paths[0]})
 	}
+}
+
+// EstimateAccess adds the warnings about reopened access that follow from the metadata of the
+// source and of the directories in j.Later. It reports whether the source must be loaded instead.
+func (j *Job) EstimateAccess(ctx context.Context, fs vfs.FS) (needsLoad bool) {
+	for _, other := range j.Later {
+		if _, isDir := other.(Directory); !isDir {
+			continue
+		}
+		later, err := other.latestAuth(ctx, store.Options{FS: fs})
+		if err != nil {
+			j.Plan.Warn("%s", unknownChanges(err))
+		}
+		if !later.Enabled {
+			continue
+		}
+		dir, isDir := j.Source.(Directory)
+		if !isDir {
+			return true
+		}
+		own, err := store.ReadAuthCopy(store.Options{FS: fs, Dir: datadir.StatePath(fs, dir.Path)})
+		if err != nil {
+			return true
+		}
+		for _, warning := range later.reopenedBy(own) {
+			j.Plan.Warn("%s", warning)
+		}
+	}
+	return false
 }
 
 // readEvidence reads j.Later. A copy that is unreadable must not prevent a recovery.
