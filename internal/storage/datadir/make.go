@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // tempSuffix is appended to the name of a directory while it is being filled.
@@ -33,9 +34,12 @@ func CheckNew(fs vfs.FS, path string) error {
 	if _, err := fs.Stat(d.join(identityFile)); err == nil ||
 		d.checkEmpty(d.unfinished()...) != nil {
 		remedy := "specify another directory with --data-dir, or move this one away"
+		setAside := "stop the member and run \"kvorum set-aside " + textutil.ShellWord(path) + "\""
 		if d.hasClusters() {
-			remedy = "run \"kvorum set-aside " + path + "\", which keeps its logical clusters, " +
-				"and move away any files that are not Kvorum's"
+			remedy = setAside + ", which keeps its logical clusters, and move away any files " +
+				"that are not Kvorum's"
+		} else if Started(fs, path) {
+			remedy = setAside + ", or specify another directory with --data-dir"
 		}
 		return fmt.Errorf("data directory %s: %w and is not empty: %s", path, ErrExists, remedy)
 	}

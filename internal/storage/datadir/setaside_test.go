@@ -88,3 +88,19 @@ func TestReadErrorOmitsNothingFromACopy(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckNewSuggestsSetAsideOnlyForAMember(t *testing.T) {
+	fs := vfs.NewMem()
+	createFile(t, fs, "other/notes")
+	id := Identity{Cluster: 1, Member: 1, Name: "a", Complete: true}
+	if err := Make(fs, "data", func(d *Dir) error { return d.Write(id) }); err != nil {
+		t.Fatal(err)
+	}
+	for path, want := range map[string]string{
+		"data": `stop the member and run "kvorum set-aside data"`, "other": "move this one away",
+	} {
+		if err := CheckNew(fs, path); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", path, err, want)
+		}
+	}
+}
