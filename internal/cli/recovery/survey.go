@@ -159,6 +159,9 @@ func Inspect(ctx context.Context, o Options) (*Survey, error) {
 		s.Sources = []*Source{{Name: o.Name, Location: o.DataDir, State: Unusable,
 			Problem: "the data directory is empty or does not exist: check --data-dir or " +
 				"--config-file, and that the volume is mounted"}}
+		if kept := datadir.LastSetAside(vfs.Default, o.DataDir); kept != "" {
+			s.Sources[0].Problem = "the member's data was set aside, and is now in " + kept
+		}
 	} else if err := s.addDirectory(o.DataDir, o.Name); o.MayRun &&
 		errors.Is(err, datadir.ErrInUse) {
 		s.querySelf(ctx)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -27,5 +28,20 @@ func TestRehearsalRejectsTheRaftLogOfTheOriginal(t *testing.T) {
 		if (err != nil) != rejected || rejected && !strings.Contains(err.Error(), "overwrite") {
 			t.Errorf("with --wal-dir %q: %v", logDir, err)
 		}
+	}
+}
+
+func TestSurveyNamesDataThatWasSetAside(t *testing.T) {
+	path := t.TempDir()
+	makeErr := datadir.Make(vfs.Default, path, func(d *datadir.Dir) error {
+		return d.Write(datadir.Identity{Cluster: 1, Member: 1, Name: "a"})
+	})
+	kept, moveErr := datadir.SetAside(vfs.Default, path, "", true, time.Now())
+	s, err := Inspect(t.Context(), Options{Name: "a", DataDir: path, Rehearsal: true})
+	if err := errors.Join(makeErr, moveErr, err); err != nil {
+		t.Fatal(err)
+	}
+	if got := s.Sources[0].Problem; kept == "" || !strings.Contains(got, kept) {
+		t.Errorf("got %q, want the path %q", got, kept)
 	}
 }
