@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/terminal"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -130,7 +131,7 @@ func (s *Survey) Choose(from string) (*Source, error) {
 			len(alive), voters)
 	case len(unknown) > 0:
 		return nil, fmt.Errorf("cannot determine the newest data because of %s: fix that "+
-			"problem, or select a source with --from", strings.Join(unknown, " and "))
+			"problem, or select a source with --from", textutil.List(unknown))
 	case s.orSalvage(chosen) != nil:
 		chosen = s.orSalvage(chosen)
 	case s.Empty: // a wrong path and a missing mount look the same as a lost disk
@@ -230,7 +231,7 @@ func (s *Survey) lostWrites(source *Source) (out []string) {
 		}
 		out = append(out, fmt.Sprintf("Writes after %s that only %s received will be lost, even "+
 			"if they were acknowledged. If the data of these members still exists, start them "+
-			"instead.", after, strings.Join(missing, " and ")))
+			"instead.", after, textutil.List(missing)))
 	}
 	return out
 }

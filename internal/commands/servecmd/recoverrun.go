@@ -175,7 +175,7 @@ func (c *recoverCommand) approve() error {
 	c.Bar.End()
 	fmt.Fprintf(c.out, "Procedure: %s\n\n", c.result.Procedure)
 	if c.result.From != "" {
-		fmt.Fprintf(c.out, "Plan: make %s a single-member cluster with the data of %s.\n",
+		fmt.Fprintf(c.out, "Plan: turn %q into a single-member cluster with the data of %s.\n",
 			c.Cfg.Name, c.result.From)
 	}
 	if c.PrintPlan(c.out); c.DryRun {

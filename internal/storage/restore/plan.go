@@ -210,8 +210,8 @@ func (p *Plan) Print(out io.Writer) {
 	case p.Rehearsal:
 		fmt.Fprintln(out, "- This is a rehearsal: the result ignores --archive and --witness.")
 	case len(p.Fences) > 0:
-		fmt.Fprintf(out, "- The former cluster is fenced off from %s.\n",
-			strings.Join(p.Fences, " and "))
+		fmt.Fprintf(out, "- The former cluster will be fenced off from %s.\n",
+			textutil.List(p.Fences))
 	default:
 		fmt.Fprintln(out, "- No witness or archive is fenced.")
 	}
