@@ -2,6 +2,7 @@ package server
 
 import (
 	"errors"
+	"fmt"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -92,6 +93,7 @@ func TestInitialStatesMustMatch(t *testing.T) {
 	second.mustStop(t, "m1 started with 1 key at revision 3. Nothing has been written yet")
 	third := s.start(2)
 	third.mustStop(t, "kvorum restore with the same --rev")
+	third.mustStop(t, "Decide which restore point is correct")
 	select {
 	case <-first.Ready():
 		t.Error("the first member is serving alone")
@@ -111,6 +113,28 @@ func TestInitialStatesMustMatch(t *testing.T) {
 		<-m.Ready()
 		if got := m.value(t); got != "2" {
 			t.Errorf("%s has %q", m.cfg.Name, got)
+		}
+	}
+}
+
+func TestRemainingMemberReportsMismatch(t *testing.T) {
+	s := prepareCluster(t)
+	for _, cfg := range s.configs {
+		_ = cfg.PeerListeners[0].Close()
+	}
+	s.restore(0)
+	first := s.start(0)
+	h := first.handshaker
+	for _, peer := range first.Local.Members() {
+		if peer.ID == first.Local.ID() {
+			continue
+		}
+		for _, state := range []string{"1 0 0 false", h.EncodeInitialState()} {
+			err := h.CheckInitialState(peer.ID, state)
+			got := fmt.Sprint(h.Observe())
+			if strings.Contains(got, "different data than "+peer.Name) != (err != nil) {
+				t.Errorf("the handshake returned %v, but the member reports %s", err, got)
+			}
 		}
 	}
 }

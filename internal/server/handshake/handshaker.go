@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -50,6 +51,9 @@ type Handshaker struct {
 	foreign  foreignPeers
 	// behindEmpty replaces behind until the member has data.
 	behindEmpty leftBehindState
+	// mismatched has the group.MemberID of each peer whose last handshake showed another initial
+	// state. Entries do not expire, because such a peer exits.
+	mismatched sync.Map
 }
 
 // Configure makes a transport call the Handshaker, and announce this member's peer URLs.
@@ -139,6 +143,9 @@ func (h *Handshaker) checkOwnDisk(by group.MemberID, disk string) error {
 // handleRejection handles a peer's rejection of this member.
 func (h *Handshaker) handleRejection(by group.MemberID, err error) {
 	h.foreign.record(by, err)
+	if strings.Contains(err.Error(), ErrInitialStateMismatch.Error()) { // sent only as text
+		h.mismatched.Store(by, true)
+	}
 	if errors.Is(err, transport.ErrLeftBehind) {
 		h.leftBehind(by, err)
 		return

@@ -229,8 +229,10 @@ func (h *Handshaker) CheckInitialState(from group.MemberID, encoded string) erro
 	}
 	verdict := mine.compare(theirs)
 	if verdict == 0 {
+		h.mismatched.Delete(from)
 		return nil
 	}
+	h.mismatched.Store(from, true)
 	name := from.String()
 	if m, _ := h.Local.MemberTable().Lookup(from); m.Name != "" {
 		name = m.Name
@@ -255,12 +257,13 @@ func (h *Handshaker) mismatchRemedy(other string, mine, theirs initialState) str
 			"\"kvorum set-aside %s\", restore the file of member %s on this member, and start it "+
 			"again", differ, dir, other)
 	case !theirs.running:
-		return fmt.Sprintf("%s. Nothing has been written yet. Restore the same backup on this "+
-			"member: run \"kvorum set-aside %s\", run kvorum restore with the same --rev or "+
-			"--at (or kvorum snapshot restore with the same FILE) and this member's --name, "+
-			"--data-dir and --initial-cluster, then start it again. If member %s used "+
-			"--initial-snapshot, set that flag to the same file instead of running a restore "+
-			"command", differ, dir, other)
+		return fmt.Sprintf("%s. Nothing has been written yet. Decide which restore point is "+
+			"correct; it may be this member's. On each member that differs from it, stop the "+
+			"member, run \"kvorum set-aside DIR\" (this member's DIR is %s), and run kvorum "+
+			"restore with the same --rev or --at (or kvorum snapshot restore with the same FILE) "+
+			"as on the correct members, but its own --name and --data-dir. Then start all "+
+			"members. If the correct members used --initial-snapshot, set that flag to the same "+
+			"file instead of running a restore command", differ, dir)
 	case mine.describe() != "empty":
 		return fmt.Sprintf("%s, and that cluster is already running without this member's keys. "+
 			"Keep %s, which holds them. To build a cluster with these keys, stop all members and "+

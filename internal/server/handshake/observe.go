@@ -20,6 +20,14 @@ func (h *Handshaker) Observe() (all []health.Observation) {
 			all = append(all, health.Observation{Code: health.ForeignPeer, Subject: id.String()})
 		}
 	}
+	if names := h.mismatchedPeers(); len(names) > 0 && !h.Local.HasLeader() {
+		return append(all, health.Observation{
+			Code: health.Waiting,
+			Detail: "it was bootstrapped with different data than " + strings.Join(names, ", ") +
+				": decide which restore point is correct, restore it on each member that " +
+				"differs, and start all members; no recovery is needed",
+		})
+	}
 	var missing []string
 	for _, m := range h.startup.awaited() {
 		missing = append(missing, cmp.Or(m.Name, m.ID.String()))
@@ -32,6 +40,21 @@ func (h *Handshaker) Observe() (all []health.Observation) {
 		})
 	}
 	return all
+}
+
+// mismatchedPeers returns the names of the peers with another initial state. Once the cluster has
+// run, it returns nil, because a restore would discard writes.
+func (h *Handshaker) mismatchedPeers() (names []string) {
+	for _, m := range h.Local.MemberTable().Rows {
+		if _, differs := h.mismatched.Load(m.ID); !differs {
+			continue
+		}
+		if own, known := h.currentInitialState(); known && !own.running {
+			names = append(names, cmp.Or(m.Name, m.ID.String()))
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // foreignPeers tracks the peers at whose address a member of another cluster responds. It is safe
