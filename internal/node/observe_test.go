@@ -1,14 +1,18 @@
 package node
 
 import (
+	"errors"
 	"log/slog"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/node/startup"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/autopilot"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/testutil/readfault"
 )
 
@@ -58,5 +62,36 @@ func TestIgnoredFlagsBootstrapNothing(t *testing.T) {
 	s.Entry.HadData = true
 	if s.observeDisk(startup.Failure{}); s.disk.State != startup.Unusable {
 		t.Errorf("got %+v", s.disk)
+	}
+}
+
+func TestRestoreUnderAWaitingMember(t *testing.T) {
+	fs := vfs.NewMem()
+	if err := fs.MkdirAll("data/.autopilot/set-aside-1", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	s := newStarter(fs)
+	s.observeDisk(startup.Failure{})
+	expectRemedy := func(want string) {
+		t.Helper()
+		s.report(startup.Decide(s.observe(t.Context()).Facts))
+		if why := s.listeners.why.Load(); why == nil || !strings.Contains(why.Remedy, want) {
+			t.Errorf("got %+v, want the remedy %q", why, want)
+		}
+	}
+	expectRemedy("restore a backup")
+	restored := datadir.Identity{Cluster: 1, Member: 2, Name: "a", Complete: true}
+	err := datadir.Make(fs, "data", func(d *datadir.Dir) error { return d.Write(restored) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	expectRemedy("restart the member")
+
+	seen := s.observe(t.Context())
+	seen.Replacement.Granted, seen.grant.Grant = true, &autopilot.Grant{ID: 3}
+	_, err = s.execute(t.Context(), startup.Decide(seen.Facts), seen)
+	if now, _ := datadir.ReadIdentity(fs, "data"); now != restored ||
+		!errors.Is(err, startup.ErrNotRepaired) {
+		t.Errorf("the replacement returned %v, and left the identity %+v", err, now)
 	}
 }

@@ -122,6 +122,14 @@ func (s *starter) report(plan startup.Plan) {
 	case startup.Refuse:
 		return // the caller reports the error
 	case startup.Wait:
+		// An exit would stop the logical clusters and, in a pod, the restore command.
+		if s.hasOtherData() {
+			plan = startup.Plan{
+				Action: startup.Wait, Remedy: "restart the member to use that data",
+				Reason: "data was restored or mounted in the data directory after the member " +
+					"started",
+			}
+		}
 		s.listeners.serveProbes(etcdhttp.Waiting{Reason: plan.Reason, Remedy: plan.Remedy},
 			s.Server.Logger)
 		// The members of a new cluster never start at exactly the same time.
@@ -214,8 +222,8 @@ func (s *starter) replace(
 	} else if member, err = s.join(ctx, seen.cluster); err != nil {
 		return member, err
 	}
-	if now, _ := datadir.ReadIdentity(old.FS, old.DataDir); now.Disk != "" &&
-		now.Disk != s.identity.Disk {
+	// Started also covers an identity that has appeared, but is unreadable.
+	if s.hasOtherData() || s.disk.State == startup.Empty && datadir.Started(old.FS, old.DataDir) {
 		return member, fmt.Errorf("%w: other data has appeared in %s since it started: restart it",
 			startup.ErrNotRepaired, old.DataDir)
 	}
@@ -223,6 +231,17 @@ func (s *starter) replace(
 		return member, fmt.Errorf("%w: %w", startup.ErrNotRepaired, openError(old.DataDir, err))
 	}
 	return member, nil
+}
+
+// hasOtherData reports whether a mount or a restore has changed the directory since it was
+// observed. A waiting member does not lock it.
+func (s *starter) hasOtherData() bool {
+	now, _ := datadir.ReadIdentity(s.Server.FS, s.Server.DataDir) // a damaged member may have none
+	if now.Disk != "" {
+		return now.Disk != s.identity.Disk
+	}
+	// A restored directory gets its disk ID at its first start.
+	return now.Complete && now != s.identity && !s.etcd
 }
 
 // oldFiles implements startup.Directory.
