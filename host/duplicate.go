@@ -27,7 +27,7 @@ func (m *Member) checkNotCopy() error {
 	p, _ := m.state.Members().Find(m.id)
 	if m.state.Members().HasMoved(m.self()) && !hoststate.IsUnknownAddress(p.Address) &&
 		m.client.RespondsAt(m.ctx, m.id, p.Address) {
-		return m.dir.MarkCopy(p.Address)
+		return m.dir.MarkCopy(p.Address, "")
 	}
-	return m.dir.CheckNotCopy()
+	return m.dir.CheckNotCopy("")
 }

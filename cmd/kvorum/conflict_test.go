@@ -129,6 +129,9 @@ func TestR64CopyDoesNotTakeOverAPeerURL(t *testing.T) {
 	copied, peer := newMember(t, staging, "b")
 	args := slices.Concat(copied.args, []string{"--initial-advertise-peer-urls=" + peer})
 	expect(t, exitUsage, args, "the same member is running at")
+	for range 2 { // the first start stores the new name in the directory
+		expect(t, exitUsage, append(args, "--name=c"), "belongs to member b, but --name is c")
+	}
 	b.halt()
 	expect(t, exitUsage, args, "an earlier start found")
 	expect(t, 0, a.command("put", "key", "1"))

@@ -164,6 +164,13 @@ func (s *Server) checkClusterVersion() error {
 // identity (invariant R64). A member that starts at a new address first queries its old one.
 func (s *Server) checkNotCopy() error {
 	own, _ := s.Local.MemberTable().Lookup(s.Local.ID())
+	var remedy string
+	if s.hasPeersName(own) {
+		remedy = fmt.Sprintf("The directory belongs to member %s, but --name is %s. Correct "+
+			"--data-dir, or run \"kvorum set-aside %s\" and then repeat the restore with --name "+
+			"%[2]s; if the cluster was not restored, see \"kvorum member replace --help\"",
+			own.Name, s.cfg.Name, s.cfg.DataDir)
+	}
 	client := bootstrap.PeerClient{TLS: s.cfg.PeerTLS, Dialer: s.cfg.PeerDialer}
 	for _, u := range own.PeerURLs {
 		if slices.Contains(s.cfg.InitialCluster[s.cfg.Name], u) ||
@@ -172,8 +179,8 @@ func (s *Server) checkNotCopy() error {
 		}
 		p, err := client.Position(context.Background(), bootstrap.Address{URL: u})
 		if err == nil && p.Cluster == s.Local.ClusterID() && p.Member == uint64(s.Local.ID()) {
-			return s.dir.MarkCopy(u)
+			return s.dir.MarkCopy(u, remedy)
 		}
 	}
-	return s.dir.CheckNotCopy()
+	return s.dir.CheckNotCopy(remedy)
 }

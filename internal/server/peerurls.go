@@ -21,8 +21,7 @@ const restoreDefaultURL = "http://localhost:2380"
 func (s *Server) compareFlags(have *datadir.Identity) ([]string, error) {
 	table, flags := s.Local.MemberTable(), s.cfg.InitialCluster
 	own, found := table.Lookup(s.Local.ID())
-	if found && own.Name != "" && own.Name != s.cfg.Name && !s.cfg.ForceNewCluster &&
-		slices.ContainsFunc(table.Rows, func(m store.Member) bool { return m.Name == s.cfg.Name }) {
+	if found && s.hasPeersName(own) {
 		s.cfg.Logger.Error("the data directory belongs to another member than --name; if disks "+
 			"were swapped, stop both members and swap them back", "name", s.cfg.Name,
 			"data-dir", s.cfg.DataDir, "belongs-to", own.Name)
@@ -96,4 +95,11 @@ func (s *Server) runAnnouncePeerURLs(ctx context.Context) {
 		s.cfg.Logger.Warn("failed to record the new peer URLs in the data directory",
 			"peer-urls", urls, "error", err)
 	}
+}
+
+// hasPeersName reports whether --name is that of another member than own, the directory's member.
+func (s *Server) hasPeersName(own store.Member) bool {
+	named := func(m store.Member) bool { return m.Name == s.cfg.Name }
+	return own.Name != "" && !named(own) && !s.cfg.ForceNewCluster &&
+		slices.ContainsFunc(s.Local.MemberTable().Rows, named)
 }
