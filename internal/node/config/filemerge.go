@@ -41,6 +41,11 @@ func (s *settings) setWithFile(name, as, text string, from source) error {
 		s.warn("environment variable is ignored because a flag or another variable overrides it",
 			"environment-variable", as, "flag", name)
 		return nil
+	case old != nil && from == fromEnvironment:
+		// Explain omits the variable, which may be meant for other commands, as in admin.env.
+		s.warn("environment variable is ignored because the configuration file overrides it",
+			"environment-variable", as, "key", fileKey(name), "path", s.path)
+		return nil
 	}
 	s.override(as, name)
 	return nil

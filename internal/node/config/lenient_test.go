@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -126,6 +127,21 @@ func TestErrorNamesTheFile(t *testing.T) {
 	_, _, err := load(t, "--election-timeout=5000", "heartbeat-interval: 500")
 	if text := fmt.Sprint(err); !strings.Contains(text, "make the change in etcd.yml") ||
 		!strings.Contains(text, "ignored because of this file: --election-timeout") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestErrorOmitsVariableThatTheFileSets(t *testing.T) {
+	flags, err := Load(Input{
+		Arguments:   []string{"--config-file=kvorum.yaml"},
+		Environment: []string{"KVORUM_ARCHIVE_KEY=admin.key", "KVORUM_NAME=a"},
+		ReadFile:    func(string) ([]byte, error) { return []byte("archive-key: member.key"), nil },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = flags.Explain(errors.New("set --name"))
+	if !strings.HasSuffix(err.Error(), "ignored because of this file: KVORUM_NAME)") {
 		t.Errorf("got %v", err)
 	}
 }
