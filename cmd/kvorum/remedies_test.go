@@ -194,6 +194,7 @@ func (c *securedCluster) checkRestart() {
 	plaintext := "advertise-client-urls: " + own + "\nlisten-client-urls: http" + own[len("https"):]
 	for _, edit := range [][2]string{
 		{fmt.Sprintf("data-dir: %q", c.path("n0")), "the data of member n0, not n1"},
+		{"archiv: backup", "(key: archiv, line: "},
 		{"force-new-cluster: true", "removes all other members"},
 		{"advertise-client-urls: " + strings.Replace(own, ".1:", ".2:", 1), "would reject"},
 		{plaintext, "no listener has the scheme and port of " + own},

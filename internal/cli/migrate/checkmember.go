@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -83,12 +82,7 @@ func checkFlags(f *Findings, source *Source) (*config.Config, *node.Config) {
 	}
 	for _, n := range flags.Notices {
 		if n.Warn {
-			var details []string
-			for i := 0; i+1 < len(n.Attributes); i += 2 {
-				details = append(details, fmt.Sprintf("%v: %v", n.Attributes[i], n.Attributes[i+1]))
-			}
-			text := fmt.Sprintf("%s (%s)", n.Message, strings.Join(details, ", "))
-			f.Add(check, Warning, "%s", strings.TrimSuffix(text, " ()"))
+			f.Add(check, Warning, "%s", n.Text())
 		}
 	}
 	return flags, member

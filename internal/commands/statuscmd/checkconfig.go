@@ -70,7 +70,7 @@ func checkConfig(ctx context.Context, path string) (notes []string, err error) {
 	}
 	for _, n := range flags.Notices {
 		if n.Warn {
-			notes = append(notes, fmt.Sprint(n.Message, " ", n.Attributes))
+			notes = append(notes, n.Text())
 		}
 	}
 	return notes, flags.Explain(err)

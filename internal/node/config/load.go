@@ -62,6 +62,15 @@ func (n Notice) Log(logger *slog.Logger) {
 	}
 }
 
+// Text formats the notice for a command's output, as "message (key: value, key: value)".
+func (n Notice) Text() string {
+	var details []string
+	for i := 0; i+1 < len(n.Attributes); i += 2 {
+		details = append(details, fmt.Sprintf("%v: %v", n.Attributes[i], n.Attributes[i+1]))
+	}
+	return strings.TrimSuffix(n.Message+" ("+strings.Join(details, ", ")+")", " ()")
+}
+
 // source is the origin of a value.
 type source int
 
