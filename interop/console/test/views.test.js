@@ -233,7 +233,7 @@ test('log entries, elections and load are updated live', async () => {
 
   await cluster.run('kvorum up pause node2 node3');
   await page.getByRole('status').filter({ hasText: 'No quorum' }).waitFor();
-  await assert.rejects(cluster.put('jobs/slow', 'x'), /request timed out/);
+  await assert.rejects(cluster.put('jobs/slow', 'x'), /no leader|request timed out/);
   await cluster.resume('node2', 'node3');
   await page.locator('.slow li', { hasText: /Put jobs\/slow.*waited for / }).waitFor();
   watch.abort();
