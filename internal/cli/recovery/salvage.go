@@ -51,11 +51,10 @@ func (s *Source) setCorrupt(cause error) {
 }
 
 // NeedsPreview reports whether the source must be read before the plan is confirmed, to show which
-// keys are lost and which access is reopened. That requires a stopped member. mayReopen is set if
-// data that was set aside may have revoked access.
-func (s *Survey) NeedsPreview(source *Source, mayReopen bool) bool {
+// keys are lost and which access is reopened. That requires a stopped member.
+func (s *Survey) NeedsPreview(source *Source) bool {
 	self := s.Sources[0]
-	loses := mayReopen || source.needsSalvage() ||
+	loses := source.needsSalvage() ||
 		slices.ContainsFunc(s.Sources, func(other *Source) bool { return other.isAheadOf(source) })
 	return loses && (self.starts > 0 || self.mark == errCorruptLog)
 }

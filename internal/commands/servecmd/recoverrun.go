@@ -114,9 +114,9 @@ func (c *recoverCommand) plan(survey *recovery.Survey) error {
 	default:
 		job.Source = survey.Data(source, cmdutil.ByteProgress(c.Bar, "restored"))
 		// This excludes the survivors, whose later changes can be in the source's Raft log.
-		mayReopen := job.EstimateAccess(c.Cmd.Context(), vfs.Default)
+		job.EstimateAccess(c.Cmd.Context(), vfs.Default)
 		job.Later = append(job.Later, survey.Later(source)...)
-		c.previews = survey.NeedsPreview(source, mayReopen) && !c.atRestart
+		c.previews = survey.NeedsPreview(source) && !c.atRestart
 		job.Plan.Losses = survey.Losses(source)
 		c.result.From, c.result.Losses = source.Name, job.Plan.Losses
 		if err := job.Estimate(c.Cmd.Context()); err != nil {

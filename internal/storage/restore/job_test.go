@@ -81,20 +81,18 @@ func TestEstimateWarnsOfReopenedAccess(t *testing.T) {
 	m.write(enableAuth[1:]...)
 	must(t, m.close())
 	for name, c := range map[string]struct {
-		source    Source
-		kept      Directory
-		warning   string
-		needsLoad bool
+		source  Source
+		kept    Directory
+		warning string
 	}{
-		"later copy":                 {before, after, "full access", false},
-		"equal copy":                 {after, after, "", false},
-		"archive":                    {&Archive{}, after, "", true},
-		"archive, no authentication": {&Archive{}, before, "", false},
+		"later copy": {before, after, "full access"},
+		"equal copy": {after, after, ""},
+		"archive":    {&Archive{}, after, ""},
 	} {
 		j := &Job{Plan: NewPlan(), Source: c.source, Later: []Evidence{c.kept}}
-		got := j.EstimateAccess(t.Context(), fs)
-		if got != c.needsLoad || !hasOnly(j.Plan.Warnings, c.warning) {
-			t.Errorf("%s: needs load: %t, warnings %q", name, got, j.Plan.Warnings)
+		j.EstimateAccess(t.Context(), fs)
+		if !hasOnly(j.Plan.Warnings, c.warning) {
+			t.Errorf("%s: warnings %q", name, j.Plan.Warnings)
 		}
 	}
 }

@@ -83,33 +83,25 @@ func (j *Job) CompareWithKept(fs vfs.FS, dataDir string) {
 	}
 }
 
-// EstimateAccess adds the warnings about reopened access that follow from the metadata of the
-// source and of the directories in j.Later. It reports whether the source must be loaded instead.
-func (j *Job) EstimateAccess(ctx context.Context, fs vfs.FS) (needsLoad bool) {
+// EstimateAccess adds the warnings about reopened access that follow from the metadata of
+// directories. Loading the source repeats the comparison, and reports what is unreadable.
+func (j *Job) EstimateAccess(ctx context.Context, fs vfs.FS) {
+	read := func(source any) (table laterAuth, ok bool) {
+		dir, ok := source.(Directory)
+		if !ok {
+			return table, false
+		}
+		table, err := dir.latestAuth(ctx, store.Options{FS: fs})
+		return table, err == nil && table.Revision > 0
+	}
+	own, known := read(j.Source)
 	for _, other := range j.Later {
-		if _, isDir := other.(Directory); !isDir {
-			continue
-		}
-		later, err := other.latestAuth(ctx, store.Options{FS: fs})
-		if err != nil {
-			j.Plan.Warn("%s", unknownChanges(err))
-		}
-		if !later.Enabled {
-			continue
-		}
-		dir, isDir := j.Source.(Directory)
-		if !isDir {
-			return true
-		}
-		own, err := store.ReadAuthCopy(store.Options{FS: fs, Dir: datadir.StatePath(fs, dir.Path)})
-		if err != nil {
-			return true
-		}
-		for _, warning := range later.reopenedBy(own) {
-			j.Plan.Warn("%s", warning)
+		if later, ok := read(other); known && ok {
+			for _, warning := range later.reopenedBy(own.Table) {
+				j.Plan.Warn("%s", warning)
+			}
 		}
 	}
-	return false
 }
 
 // readEvidence reads j.Later. A copy that is unreadable must not prevent a recovery.
