@@ -74,9 +74,12 @@ func openWarning(e *Entry) string {
 		e.Name)
 }
 
-// forbidsOpen reports whether any machine that responds has Config.ForbidOpen.
+// forbidsOpen reports whether any machine that responds has Hosting.ForbidOpenClusters.
 func (m *env) forbidsOpen(ctx context.Context) bool {
-	return m.cfg.ForbidOpen || m.roster.root() != nil && slices.ContainsFunc(
+	if m.cfg.ForbidOpenClusters {
+		return true
+	}
+	return m.roster.root() != nil && slices.ContainsFunc(
 		m.roster.survey(ctx, statusQuery{}, nil),
 		func(s *machineStatus) bool { return s.ForbidsOpen })
 }

@@ -17,22 +17,28 @@ import (
 	"github.com/kvorum/kvorum/replica"
 )
 
-// Config configures a Machine.
-type Config struct {
-	// Root is the configuration of the root's member. Members of logical clusters inherit most of
-	// it. Its FS, Name, DataDir and Logger must be set.
-	Root server.Config
-	// Zone is the failure domain of the machine, or "".
+// Hosting holds the settings with which a machine hosts logical clusters.
+type Hosting struct {
+	// Zone is the failure domain of the machine, or "". A cluster's members are spread over zones.
 	Zone string
-	// TLS is set if a client URL uses TLS, and ClientCerts if client certificates are verified.
-	TLS, ClientCerts bool
-	// ForbidOpen rejects requests that would leave a cluster open to any client.
-	ForbidOpen bool
+	// ForbidOpenClusters rejects requests that would leave a cluster open to any client. It also
+	// restricts the root's metrics, which describe all tenants.
+	ForbidOpenClusters bool
 	// ReserveQuotas admits a member only if the disk holds the quotas of all members.
 	ReserveQuotas bool
 	// RebuildAfter, unless it is 0, is how long a machine may be down before autopilot rebuilds its
 	// copies on other machines.
 	RebuildAfter time.Duration
+}
+
+// Config configures a Machine.
+type Config struct {
+	Hosting
+	// Root is the configuration of the root's member. Members of logical clusters inherit most of
+	// it. Its FS, Name, DataDir and Logger must be set.
+	Root server.Config
+	// TLS is set if a client URL uses TLS, and ClientCerts if client certificates are verified.
+	TLS, ClientCerts bool
 	// LeftBehind is set if the root has been recovered without this machine.
 	LeftBehind bool
 

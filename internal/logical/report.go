@@ -48,13 +48,13 @@ type machineStatus struct {
 	Now  time.Time
 	// Archives is set if the machine runs with --archive.
 	Archives bool `json:",omitempty"`
-	// ForbidsOpen is Config.ForbidOpen.
+	// ForbidsOpen is Hosting.ForbidOpenClusters.
 	ForbidsOpen bool `json:",omitempty"`
 	// Leaving is set while a scale-down removes the machine. The receiver may set it too.
 	Leaving bool `json:",omitempty"`
 	// Drains is the version of the machine's own drainList.
 	Drains uint64 `json:",omitempty"`
-	// ReservedQuota is the machine's default quota if it has Config.ReserveQuotas, or else 0.
+	// ReservedQuota is the machine's default quota if it has Hosting.ReserveQuotas, or else 0.
 	ReservedQuota int64 `json:",omitempty"`
 	// Capacity is nil unless it was requested from release 0.4.0 or later.
 	Capacity *clusterspb.MachineCapacity `json:",omitempty"`
@@ -124,7 +124,7 @@ func (c clusterStatus) isFailing() bool { return c.Problem != "" && !c.Waiting }
 // serveStatus is the Reporter of statusReport.
 func (h *hosted) serveStatus(q statusQuery) any {
 	s := machineStatus{Zone: h.cfg.Zone, Now: time.Now(), Clusters: map[uint64]clusterStatus{}}
-	s.Archives, s.ForbidsOpen = h.cfg.Root.Archive != nil, h.cfg.ForbidOpen
+	s.Archives, s.ForbidsOpen = h.cfg.Root.Archive != nil, h.cfg.ForbidOpenClusters
 	s.Leaving, s.ReservedQuota = h.roster.isLeaving(h.name), h.reservedQuota()
 	if s.Drains = h.catalog.view().ownDrains; q.Capacity {
 		s.Capacity, s.GrowthBytes = h.capacity()

@@ -52,8 +52,9 @@ func newResources(root *server.Config, machines *roster) *resources {
 	}
 }
 
-// memberConfig returns the configuration of a member that has data in dir. Outside of Tuning, it
-// names each setting that is inherited from the root, so that a new one is not shared by accident.
+// memberConfig returns the configuration of a member that has data in dir. The member inherits the
+// root's Tuning as a whole. The other fields are the machine's addresses and resources; each is
+// named here, so that a new one is not shared with tenants by accident.
 func (r *resources) memberConfig(e *Entry, dir string) server.Config {
 	root, dialer := r.root, r.root.PeerDialer
 	cfg := server.Config{
@@ -74,9 +75,8 @@ func (r *resources) memberConfig(e *Entry, dir string) server.Config {
 		InitialCluster: maps.Clone(root.InitialCluster), InitialClusterSet: root.InitialClusterSet,
 		PeerURLsInferred: root.PeerURLsInferred, ListenPeerURLs: root.ListenPeerURLs,
 		AdvertiseClientURLs: atPort(root.AdvertiseClientURLs, e.Port),
-		HoldUpgrade:         root.HoldUpgrade, TickInterval: root.TickInterval,
-		ElectionTicks: root.ElectionTicks, Controller: root.Controller,
-		MemoryBudgetBytes: root.MemoryBudgetBytes, Tuning: root.Tuning, Limits: root.Limits,
+
+		Tuning: root.Tuning, Limits: root.Limits, Controller: root.Controller,
 		Store: store.Options{MemTableBytes: memTableBytes},
 	}
 	limitLog(&cfg.Limits, r.spaceOf(e).QuotaBytes)

@@ -10,8 +10,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/internal/api/etcd"
+	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/cluster/statefulset"
+	"github.com/kvorum/kvorum/internal/logical"
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/health"
@@ -48,7 +51,8 @@ type Config struct {
 	SharedCRLFile string
 	revocations   *revocations
 
-	GRPC GRPC
+	// GRPC configures the gRPC server for clients.
+	GRPC etcd.Settings
 	HTTP HTTP
 	// Program holds the build information and the level of detail for the metrics.
 	Program metrics.Config
@@ -80,15 +84,9 @@ type Config struct {
 	// it is enabled already.
 	RootPassword string
 
-	// Zone is the failure domain over which the members of a logical cluster are spread, or "".
-	Zone string
+	logical.Hosting
 	// ShareProcessMetrics adds the metrics of the process to those of each logical cluster.
 	ShareProcessMetrics bool
-	// These are logical.Config.ForbidOpen, ReserveQuotas and RebuildAfter. ForbidOpenClusters also
-	// restricts the root's metrics, which describe all tenants.
-	ForbidOpenClusters bool
-	ReserveQuotas      bool
-	RebuildAfter       time.Duration
 
 	// Removed, if set, replaces the message that is logged when the member is removed from the
 	// cluster.
@@ -107,35 +105,18 @@ type TLS struct {
 	ValidYears int
 }
 
-// GRPC configures the gRPC server for clients. A zero field selects the default of etcd.Options.
-type GRPC struct {
-	// MaxStreams limits the concurrent streams per connection.
-	MaxStreams uint32
-	// PingMin is the minimum interval between pings from a client. PingIdle and PingTimeout
-	// configure the keep-alive pings that detect dead clients; a negative PingIdle disables them.
-	PingMin, PingIdle, PingTimeout time.Duration
-	// StrictHealth answers the health checks of etcd's clients as etcd does.
-	StrictHealth bool
-}
-
 // HTTP configures the HTTP endpoints on the client URLs.
 type HTTP struct {
+	etcdhttp.Settings
 	// Gateway enables the gRPC JSON gateway, and Pprof the profiling endpoints.
 	Gateway, Pprof bool
 	// Profiler serves those endpoints. Package daemon supplies it if Pprof is set.
 	Profiler http.Handler
-	// ConsoleReadOnly disables all modifying actions in the web console.
-	ConsoleReadOnly bool
 	// ArchiveURL is the archive location, without secrets, for use in suggested commands. If it is
 	// empty, the name of the archive's store is used. ArchiveEncrypted is set if those commands
 	// also require the archive key.
 	ArchiveURL       string
 	ArchiveEncrypted bool
-	// CORS and Hosts are the values of --cors and --host-whitelist, or empty if the flags are not
-	// set.
-	CORS, Hosts []string
-	// Embedded is set when the member runs inside another program.
-	Embedded bool
 }
 
 // Entry configures how a member without data finds its cluster. With the zero value, the member

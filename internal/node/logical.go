@@ -27,8 +27,7 @@ func openMachine(cfg *Config, clients *certificates, leftBehind bool) (*logical.
 	urls := root.logicalURLs()
 	secure := slices.ContainsFunc(urls, address.Secure)
 	m, err := logical.Open(logical.Config{
-		Root: root.Server, Zone: cfg.Zone, Open: root.openLogical, ReserveQuotas: cfg.ReserveQuotas,
-		ForbidOpen: cfg.ForbidOpenClusters, RebuildAfter: cfg.RebuildAfter, LeftBehind: leftBehind,
+		Root: root.Server, Hosting: cfg.Hosting, Open: root.openLogical, LeftBehind: leftBehind,
 		TLS: secure, ClientCerts: secure && clients.Options.RequiresCertificates(),
 		Listen: func(port int, divert logical.Divert) (io.Closer, error) {
 			return root.listenLogical(urls, port, clients, divert)

@@ -175,15 +175,14 @@ func (d *servers) newGRPCServer(
 	cfg *Config, member *server.Server, traced stats.Handler,
 ) *grpcserver.Server {
 	return etcd.NewServer(etcd.MemberOf(member), etcd.Options{
-		MaxRequestBytes: member.Local.MaxRequestBytes(), MaxStreams: cfg.GRPC.MaxStreams,
-		PingMin: cfg.GRPC.PingMin, PingIdle: cfg.GRPC.PingIdle, PingTimeout: cfg.GRPC.PingTimeout,
+		Settings: cfg.GRPC, MaxRequestBytes: member.Local.MaxRequestBytes(),
 		Unary: []grpc.UnaryServerInterceptor{d.metrics.Unary, d.draining.Unary},
 		Stream: []grpc.StreamServerInterceptor{d.metrics.Stream, d.draining.Stream,
 			d.diagnostics.Stream},
 		Stats: traced, Log: etcd.NewRequestLog(d.log, cfg.Server.Tuning.WarnRequest,
 			d.diagnostics),
 		Observer: d.metrics, Count: d.metrics.Count, Credentials: portmux.Credentials(),
-		Logger: d.log, StrictHealth: cfg.GRPC.StrictHealth,
+		Logger:    d.log,
 		Admission: member.Admission, Joined: d.guards.join.Joined, Outage: member.Integrity.Outage,
 		CutOff: func() bool {
 			limit := local.LeaderlessElections * member.Local.ElectionTimeout()
@@ -210,11 +209,10 @@ func (c *Config) webConfig(
 		page.ArchiveURL, page.ArchiveSealed = c.HTTP.ArchiveURL, c.HTTP.ArchiveEncrypted
 	}
 	return etcdhttp.Config{
-		MaxRequestBytes: member.Local.MaxRequestBytes(), Pprof: c.HTTP.Profiler,
+		Settings: c.HTTP.Settings, MaxRequestBytes: member.Local.MaxRequestBytes(),
 		Shared: machine == nil, Other: rest.New(rest.MemberOf(member), c.Server.Logger),
-		Console: console.New(console.MemberOf(member), page), ConsoleReadOnly: page.ReadOnly,
-		Metrics: meter.Handler(), Checks: meter, CORS: c.HTTP.CORS, Hosts: c.HTTP.Hosts,
-		Migration: member.Monitor.Migration.Status, Embedded: c.HTTP.Embedded,
+		Console: console.New(console.MemberOf(member), page), Pprof: c.HTTP.Profiler,
+		Metrics: meter.Handler(), Checks: meter, Migration: member.Monitor.Migration.Status,
 		Logger: c.Server.Logger,
 	}
 }

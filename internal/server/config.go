@@ -91,9 +91,6 @@ type Config struct {
 	// Use it after a permanent loss of quorum. It takes effect only on the first start with it; see
 	// forcenewcluster.go.
 	ForceNewCluster bool
-	// HoldUpgrade keeps the cluster's feature level from rising while this member runs, so that a
-	// rollback to the previous release remains possible. It also prevents the cutover from etcd.
-	HoldUpgrade bool
 	// Autopilot replaces members that have lost their data and manages the quota.
 	Autopilot bool
 	// AutopilotIfNew limits Autopilot to a cluster that this member bootstraps, or in which a
@@ -125,13 +122,6 @@ type Config struct {
 	// member's alternative path to the witness; see witnessctl.Config.Location.
 	Witness string
 
-	// TickInterval is the heartbeat interval. The election timeout is ElectionTicks times
-	// TickInterval.
-	TickInterval  time.Duration
-	ElectionTicks int
-
-	// MemoryBudgetBytes is the memory that the member may use, or 0 for no limit.
-	MemoryBudgetBytes int64
 	// MemoryForMigration holds the process's memory limit, if it is known, for the checks before a
 	// migration from etcd.
 	MemoryForMigration preflight.Memory
@@ -163,6 +153,18 @@ type Tuning struct {
 	access.Authentication
 	corruptcheck.Schedule
 	autopilot.Pacing
+
+	// TickInterval is the heartbeat interval. The election timeout is ElectionTicks times
+	// TickInterval.
+	TickInterval  time.Duration
+	ElectionTicks int
+
+	// HoldUpgrade keeps the cluster's feature level from rising while this member runs, so that a
+	// rollback to the previous release remains possible. It also prevents the cutover from etcd.
+	HoldUpgrade bool
+
+	// MemoryBudgetBytes is the memory that the member may use, or 0 for no limit.
+	MemoryBudgetBytes int64
 
 	// KubernetesShares keeps one Kubernetes resource from filling or saturating the store.
 	KubernetesShares bool

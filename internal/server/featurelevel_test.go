@@ -73,7 +73,7 @@ func TestFeatureLevelOfNewCluster(t *testing.T) {
 	for hold, want := range map[bool]uint64{false: store.MaxFeatureLevel, true: 0} {
 		cfg := Config{
 			FS: vfs.NewMem(), DataDir: "data", Store: store.Options{Deterministic: true},
-			Limits: replica.Limits{SegmentBytes: 64 << 10}, HoldUpgrade: hold,
+			Limits: replica.Limits{SegmentBytes: 64 << 10}, Tuning: Tuning{HoldUpgrade: hold},
 		}
 		for range 2 {
 			s, err := Open(cfg)

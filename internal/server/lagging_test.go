@@ -122,13 +122,12 @@ func startTrio(t *testing.T) *trio {
 		s, err := Open(Config{
 			Name: fmt.Sprint("m", i+1), DataDir: "data", FS: vfs.NewMem(), InitialCluster: initial,
 			PeerListeners: []net.Listener{listeners[i]},
-			TickInterval:  20 * time.Millisecond,
 			Logger:        slog.New(slog.NewTextHandler(c.logs[i], nil)),
 			Limits: replica.Limits{
 				SegmentBytes: 64 << 10, LogKeepBytes: 64 << 10, LogFlushBytes: 128 << 10,
 			},
 			Store:  store.Options{MemTableBytes: 256 << 10},
-			Tuning: Tuning{SnapshotSendRate: 16 << 20},
+			Tuning: Tuning{TickInterval: 20 * time.Millisecond, SnapshotSendRate: 16 << 20},
 		})
 		if err != nil {
 			t.Fatal(err)

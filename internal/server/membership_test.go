@@ -157,8 +157,10 @@ func (l *live) config(listener net.Listener) Config {
 	l.n++
 	return Config{
 		Name: fmt.Sprint("m", l.n), DataDir: "data", FS: vfs.NewMem(),
-		PeerListeners: []net.Listener{listener}, TickInterval: 20 * time.Millisecond,
-		Store: store.Options{Deterministic: true}, Limits: replica.Limits{SegmentBytes: 64 << 10},
+		PeerListeners: []net.Listener{listener},
+		Tuning:        Tuning{TickInterval: 20 * time.Millisecond},
+		Store:         store.Options{Deterministic: true},
+		Limits:        replica.Limits{SegmentBytes: 64 << 10},
 	}
 }
 

@@ -26,7 +26,9 @@ type machine struct {
 
 func newMachine(budgetBytes int64) *machine {
 	m := new(machine)
-	cfg := Config{MemoryBudgetBytes: budgetBytes, Hooks: Hooks{ProcessMemory: m.used.Load}}
+	cfg := Config{
+		Tuning: Tuning{MemoryBudgetBytes: budgetBytes}, Hooks: Hooks{ProcessMemory: m.used.Load},
+	}
 	m.Controller = cfg.withDefaults().NewController()
 	return m
 }

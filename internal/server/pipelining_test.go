@@ -30,7 +30,7 @@ func TestPipeliningFollowsTheFeatureLevel(t *testing.T) {
 					return nil
 				})),
 				DataDir: "data", Store: store.Options{Deterministic: true},
-				Limits: replica.Limits{SegmentBytes: 64 << 10}, HoldUpgrade: hold,
+				Limits: replica.Limits{SegmentBytes: 64 << 10}, Tuning: Tuning{HoldUpgrade: hold},
 			})
 			if err != nil {
 				t.Fatal(err)

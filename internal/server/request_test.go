@@ -23,7 +23,8 @@ import (
 // ErrSlow.
 func TestBegin(t *testing.T) {
 	s, err := Open(Config{
-		DataDir: "data", FS: vfs.NewMem(), TickInterval: 5 * time.Millisecond, Limits: smallLog,
+		DataDir: "data", FS: vfs.NewMem(), Limits: smallLog,
+		Tuning: Tuning{TickInterval: 5 * time.Millisecond},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -287,7 +288,8 @@ func TestR26UsersChangeUnderAWrite(t *testing.T) {
 // or has an unknown outcome.
 func TestAbandonWrite(t *testing.T) {
 	s, err := Open(Config{
-		DataDir: "data", FS: vfs.NewMem(), TickInterval: 5 * time.Millisecond, Limits: smallLog,
+		DataDir: "data", FS: vfs.NewMem(), Limits: smallLog,
+		Tuning: Tuning{TickInterval: 5 * time.Millisecond},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -27,9 +27,12 @@ type port struct {
 func newPort(t *testing.T, cfg Config) *port {
 	t.Helper()
 	s, err := server.Open(server.Config{
-		Name: "one", DataDir: "data", FS: vfs.NewMem(), TickInterval: 5 * time.Millisecond,
+		Name: "one", DataDir: "data", FS: vfs.NewMem(),
 		Limits: replica.Limits{SegmentBytes: 64 << 10},
-		Tuning: server.Tuning{Authentication: access.Authentication{BcryptCost: 4}},
+		Tuning: server.Tuning{
+			TickInterval:   5 * time.Millisecond,
+			Authentication: access.Authentication{BcryptCost: 4},
+		},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -358,9 +358,12 @@ func openAuthMember(t *testing.T) (
 ) {
 	t.Helper()
 	s, err := server.Open(server.Config{
-		DataDir: "data", FS: vfs.NewMem(), TickInterval: 5 * time.Millisecond,
+		DataDir: "data", FS: vfs.NewMem(),
 		Limits: replica.Limits{SegmentBytes: 64 << 10},
-		Tuning: server.Tuning{Authentication: access.Authentication{BcryptCost: 4}},
+		Tuning: server.Tuning{
+			TickInterval:   5 * time.Millisecond,
+			Authentication: access.Authentication{BcryptCost: 4},
+		},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -36,7 +36,8 @@ type queueFixture struct {
 func openQueueFixture(t *testing.T) *queueFixture {
 	t.Helper()
 	m, err := server.Open(server.Config{
-		FS: vfs.NewMem(), DataDir: "data", TickInterval: 10 * time.Millisecond,
+		FS: vfs.NewMem(), DataDir: "data",
+		Tuning: server.Tuning{TickInterval: 10 * time.Millisecond},
 		Limits: replica.Limits{SegmentBytes: 64 << 10},
 	})
 	if err != nil {

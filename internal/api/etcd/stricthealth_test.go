@@ -53,7 +53,8 @@ func TestStrictHealth(t *testing.T) {
 				m.Requests = neverInline{m.Requests, t}
 			}
 			conn, _, _ := openWith(t, m,
-				Options{StrictHealth: c.strict, Joined: joined}, grpc.WithUserAgent(c.agent))
+				Options{Settings: Settings{StrictHealth: c.strict}, Joined: joined},
+				grpc.WithUserAgent(c.agent))
 			kv, maintenance := pb.NewKVClient(conn), pb.NewMaintenanceClient(conn)
 			if _, err := maintenance.Status(ctx, &pb.StatusRequest{}); !sameStatus(err, c.early) {
 				t.Errorf("status before joining: %v, want %v", err, c.early)

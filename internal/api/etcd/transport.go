@@ -20,10 +20,8 @@ import (
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
-// Options configures the gRPC transport. Zero fields use this package's default limits.
-type Options struct {
-	// MaxRequestBytes is the maximum size of a write request.
-	MaxRequestBytes int
+// Settings is the part of Options that an operator chooses.
+type Settings struct {
 	// MaxStreams limits the in-flight requests on one connection.
 	MaxStreams uint32
 	// PingMin is the minimum interval between client pings.
@@ -32,6 +30,15 @@ type Options struct {
 	// PingIdle disables them.
 	PingIdle    time.Duration
 	PingTimeout time.Duration
+	// StrictHealth answers the health checks of etcd's clients as etcd does.
+	StrictHealth bool
+}
+
+// Options configures the gRPC transport. Zero fields use this package's default limits.
+type Options struct {
+	Settings
+	// MaxRequestBytes is the maximum size of a write request.
+	MaxRequestBytes int
 	// Admission limits the memory and the streams of all connections together.
 	Admission *admission.Cluster
 	// Joined is closed once the member has joined its cluster. Until then, clients that have other
@@ -42,8 +49,6 @@ type Options struct {
 	// CutOff, if set, reports whether the member has had no leader for longer than a failover
 	// takes.
 	CutOff func() bool
-	// StrictHealth answers the health checks of etcd's clients as etcd does.
-	StrictHealth bool
 	// Unary and Stream are the interceptors, outermost first.
 	Unary  []grpc.UnaryServerInterceptor
 	Stream []grpc.StreamServerInterceptor

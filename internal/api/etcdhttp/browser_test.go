@@ -51,7 +51,7 @@ func TestWebPages(t *testing.T) {
 		{409, false, "", "PUT /kv/a", clusterHeader + ": cc"},
 	} {
 		h := handlerOf(t, Config{
-			Member: &fakeMember{auth: c.auth}, CORS: strings.Fields(c.cors),
+			Member: &fakeMember{auth: c.auth}, Settings: Settings{CORS: strings.Fields(c.cors)},
 			Other: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}),
 		})
 		w := send(h, c.request, "", strings.Split(c.headers, "|")...)
@@ -94,7 +94,8 @@ func authenticatedPort(t *testing.T) http.Handler {
 		}
 	}
 	cfg := server.Config{
-		DataDir: "data", FS: vfs.NewMem(), TickInterval: 5 * time.Millisecond,
+		DataDir: "data", FS: vfs.NewMem(),
+		Tuning: server.Tuning{TickInterval: 5 * time.Millisecond},
 		Limits: replica.Limits{SegmentBytes: 64 << 10},
 	}
 	cfg.BcryptCost = 4

@@ -57,8 +57,21 @@ type Checks interface {
 	Check(kind, name string, ok bool)
 }
 
+// Settings is the part of Config that an operator or an embedding program chooses.
+type Settings struct {
+	// ConsoleReadOnly rejects writes through the console's routes to the gateway.
+	ConsoleReadOnly bool
+	// CORS and Hosts are the values of --cors and --host-whitelist: empty if the flag was not
+	// given, and origin.Any to allow everything. See docs/reference/etcd-http-api.md.
+	CORS, Hosts []string
+	// Embedded is set when the member runs inside another program. That program's command line and
+	// expvar variables may contain secrets, so /debug/vars omits them.
+	Embedded bool
+}
+
 // Config configures the handlers. Member is required.
 type Config struct {
+	Settings
 	Member Member
 	// Machine is nil in a logical cluster.
 	Machine Machine
@@ -76,8 +89,6 @@ type Config struct {
 	Checks Checks
 	// Console, if not nil, serves /console/.
 	Console http.Handler
-	// ConsoleReadOnly rejects writes through the console's routes to the gateway.
-	ConsoleReadOnly bool
 	// Migration, if not nil, returns the state for /migration; see migrator.Migrator.Status.
 	Migration func() (memberspb.Migration, bool)
 	// Pprof, if not nil, serves /debug/pprof/.
@@ -86,12 +97,6 @@ type Config struct {
 	Protect func(http.Handler) http.Handler
 	// Other serves all other paths.
 	Other http.Handler
-	// CORS and Hosts are the values of --cors and --host-whitelist: empty if the flag was not
-	// given, and origin.Any to allow everything. See docs/reference/etcd-http-api.md.
-	CORS, Hosts []string
-	// Embedded is set when the member runs inside another program. That program's command line and
-	// expvar variables may contain secrets, so /debug/vars omits them.
-	Embedded bool
 	// Shared is set if the process also serves other tenants. /debug/vars is then empty.
 	Shared bool
 	Logger *slog.Logger

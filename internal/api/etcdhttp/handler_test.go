@@ -267,8 +267,9 @@ func TestRootRedirectsToConsole(t *testing.T) {
 
 func TestHostsAndOrigins(t *testing.T) {
 	h := handlerOf(t, Config{
-		Member: &fakeMember{}, Hosts: []string{"good.example"},
-		CORS: []string{"http://page.example"},
+		Member: &fakeMember{}, Settings: Settings{
+			Hosts: []string{"good.example"}, CORS: []string{"http://page.example"},
+		},
 	})
 	for host, want := range map[string]string{
 		"good.example:2379": "200", "good.example": "200", "bad.example:2379": "421", "": "421",

@@ -53,7 +53,8 @@ func serveWebsocket(t *testing.T, cors ...string) (address string, watch tokenWa
 		t.Fatal(err)
 	}
 	s := httptest.NewServer(handlerOf(t, Config{
-		Member: &fakeMember{}, Gateway: conn, MaxRequestBytes: 1 << 20, CORS: cors,
+		Member: &fakeMember{}, Gateway: conn, MaxRequestBytes: 1 << 20,
+		Settings: Settings{CORS: cors},
 	}))
 	t.Cleanup(func() { conn.Close(); g.Stop(); s.Close() })
 	return strings.TrimPrefix(s.URL, "http://"), watch

@@ -10,20 +10,18 @@ import (
 // maxReplaceInterval limits --autopilot-replace-interval.
 const maxReplaceInterval = 30 * 24 * time.Hour
 
-// addAutopilot reads --autopilot and the flags that start with it.
+// addAutopilot checks --autopilot and the flags that start with it.
 func (s *builder) addAutopilot() error {
 	f := s.flags
-	interval := f.Duration("autopilot-replace-interval")
+	interval := s.Server.ReplaceInterval
 	if interval <= 0 || interval > maxReplaceInterval {
 		return usage.Errorf("invalid --autopilot-replace-interval %v: must be positive and at "+
 			"most %v", interval, maxReplaceInterval)
 	}
-	s.Server.Autopilot, s.Server.Tuning.ReplaceInterval = f.Bool("autopilot"), interval
 	if f.Bool("autopilot-if-new") && !f.Given("autopilot") {
 		s.Server.Autopilot, s.Server.AutopilotIfNew = true, true
 	}
-	if s.Marker = f.Text("autopilot-marker"); s.Marker != "" && s.Server.Autopilot &&
-		isWithinOrTimeout(s.Marker, s.Server.DataDir) {
+	if s.Marker != "" && s.Server.Autopilot && isWithinOrTimeout(s.Marker, s.Server.DataDir) {
 		return usage.Errorf("--autopilot-marker %s is inside the data directory and would be "+
 			"lost with it: choose a path on another disk", s.Marker)
 	}

@@ -20,10 +20,8 @@ import (
 // addEntry reads the bootstrap, discovery and join flags, unless the member already has data.
 func (s *builder) addEntry() error {
 	f := s.flags
-	s.Entry.Snapshot = f.Text("initial-snapshot")
 	s.Entry.HadData = s.started
 	// With --auto-join, a member that has data may find that it was removed.
-	s.Entry.AutoJoin = f.Bool("auto-join")
 	if s.started && !s.Entry.AutoJoin {
 		return nil
 	}

@@ -1,9 +1,9 @@
 // Package config parses the flags of a member and converts them to a node.Config.
 //
-// One table, returned by Flags, defines the name, kind, default and help text of every flag. Load
-// reads the command line, the environment and the configuration file into a Config as etcd does,
-// and reports invalid values. NodeConfig validates the combination of values and builds the
-// configuration for package node.
+// One table, returned by Flags, defines the name, kind, default and help text of every flag, and
+// the field that takes its value. Load reads the command line, the environment and the
+// configuration file into a Config as etcd does, and reports invalid values. NodeConfig sets the
+// fields, converts the flags that have none, and validates the combination of values.
 //
 // A flag overrides KVORUM_NAME, which overrides ETCD_NAME. As in etcd, a configuration file
 // disables etcd's flags and variables; Kvorum's own options still apply unless the file sets them.

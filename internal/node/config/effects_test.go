@@ -9,6 +9,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/telemetry/tracing"
+	"github.com/kvorum/kvorum/replica/archive"
 )
 
 func auditConfig(s *node.Config) any { return s.Server.Audit }
@@ -64,6 +65,62 @@ var effects = map[string]struct {
 	"autopilot-rebuild-after": {
 		"--autopilot --autopilot-rebuild-after=1h",
 		func(s *node.Config) any { return s.RebuildAfter }, "0s", "1h0m0s",
+	},
+	"max-concurrent-streams": {
+		"--max-concurrent-streams=8",
+		func(s *node.Config) any { return s.GRPC.MaxStreams }, "65536", "8",
+	},
+	"grpc-keepalive-min-time": {
+		"--grpc-keepalive-min-time=1s",
+		func(s *node.Config) any { return s.GRPC.PingMin }, "5s", "1s",
+	},
+	"memory-budget": {
+		"--memory-budget=128MiB",
+		func(s *node.Config) any { return s.Server.MemoryBudgetBytes }, "0", "134217728",
+	},
+	"listen-rest-urls": {
+		"--listen-rest-urls=http://h:1",
+		func(s *node.Config) any { return s.REST }, "[]", "[http://h:1]",
+	},
+	"join": {
+		"--join=h:1",
+		func(s *node.Config) any { return s.Entry.Join.At }, "[]", "[http://h:1]",
+	},
+	"join-user": {
+		"--join=h:1 --join-user=u:p",
+		func(s *node.Config) any { return s.Entry.Join.User }, "", "u",
+	},
+	"bootstrap-expect": {
+		"--bootstrap-expect=3 --discover=h:1",
+		func(s *node.Config) any { return s.Entry.Expect }, "0", "3",
+	},
+	"discover": {
+		"--bootstrap-expect=3 --discover=h:1",
+		func(s *node.Config) any { return s.Entry.Source != nil }, "false", "true",
+	},
+	"initial-root-password": {
+		"--initial-root-password=p",
+		func(s *node.Config) any { return s.RootPassword }, "", "p",
+	},
+	"archive": {
+		"--archive=/a",
+		func(s *node.Config) any { return s.Server.Archive != nil }, "false", "true",
+	},
+	"archive-all-days": {
+		"--archive=/a --archive-all-days=1",
+		func(s *node.Config) any { return retentionOf(s).All }, "0s", "24h0m0s",
+	},
+	"archive-daily-days": {
+		"--archive=/a --archive-daily-days=9",
+		func(s *node.Config) any { return retentionOf(s).Daily }, "0s", "216h0m0s",
+	},
+	"archive-weekly-days": {
+		"--archive=/a --archive-weekly-days=40",
+		func(s *node.Config) any { return retentionOf(s).Weekly }, "0s", "960h0m0s",
+	},
+	"archive-try-interval": {
+		"--archive=/a --archive-try-interval=1h",
+		func(s *node.Config) any { return s.Server.ArchiveTryInterval }, "0s", "1h0m0s",
 	},
 	"wal-dir": {
 		"--wal-dir=/w", func(s *node.Config) any { return filepath.ToSlash(s.Server.LogDir) }, "",
@@ -415,8 +472,11 @@ var effects = map[string]struct {
 		func(s *node.Config) any { return s.Server.Tuning.CompactHashCheckTime }, "1m0s", "1s",
 	},
 	"feature-gates": {
-		"--feature-gates=InitialCorruptCheck=true",
-		func(s *node.Config) any { return s.Server.Tuning.InitialCorruptCheck }, "false", "true",
+		"--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true",
+		func(s *node.Config) any {
+			return []bool{s.Server.InitialCorruptCheck, s.Server.CompactHashCheck}
+		},
+		"[false false]", "[true true]",
 	},
 	"force-new-cluster": {
 		"--force-new-cluster", func(s *node.Config) any { return s.Server.ForceNewCluster },
@@ -445,6 +505,14 @@ func discoveryOf(s *node.Config) node.Discovery {
 	return *s.Entry.Discovery
 }
 
+// retentionOf returns the archive's retention, or the zero value.
+func retentionOf(s *node.Config) archive.Retention {
+	if s.Server.Archive == nil {
+		return archive.Retention{}
+	}
+	return *s.Server.Archive.Retention
+}
+
 // tracingOf returns the tracing configuration, or the zero value.
 func tracingOf(s *node.Config) tracing.Config {
 	if s.Tracing == nil {
@@ -467,11 +535,10 @@ func domainOf(c *bootstrap.SRVCluster) string {
 // effectsElsewhere lists the flags that are covered by another test.
 var effectsElsewhere = map[string]string{
 	"initial-cluster-state": "TestExisting", "self-signed-cert-validity": "TestServeAutoTLS",
-	"max-concurrent-streams": "TestGRPCFlags", "grpc-keepalive-min-time": "TestGRPCFlags",
-	"grpc-keepalive-interval": "TestGRPCFlags",
-	"grpc-keepalive-timeout":  "TestGRPCFlags", "socket-reuse-port": "TestReusePort",
-	"socket-reuse-address": "TestReusePort",
-	"logger":               "the table's choices", "log-outputs": "TestLogOutputs",
+	"statefulset": "TestStatefulSetVoters", "statefulset-voters": "TestStatefulSetVoters",
+	"kernel-tuning": "TestMemberWithoutKernelTuning", "stop-with-stdin": "TestServeStopsWithStdin",
+	"archive-key": "TestCredentials",
+	"logger":      "the table's choices", "log-outputs": "TestLogOutputs",
 	"log-level": "TestLogOutputs", "log-format": "TestConsoleLog",
 	"enable-log-rotation": "TestLogRotation", "log-rotation-config-json": "TestLogRotation",
 	"client-cert-file": "TestJoinClientCertificate", "client-key-file": "TestJoinClientCertificate",
@@ -479,8 +546,8 @@ var effectsElsewhere = map[string]string{
 	"help": "TestEveryCommandHasHelp",
 }
 
-// TestEveryFlagHasATestedEffect checks every etcd flag that is not marked as ignored or
-// unsupported, and those of Kvorum's own flags that are listed in effects.
+// TestEveryFlagHasATestedEffect checks every flag that is not marked as ignored or unsupported. One
+// that has a Flag.field needs no row in effects, because TestFieldsTakeTheirFlags covers it.
 func TestEveryFlagHasATestedEffect(t *testing.T) {
 	plain, err := parseAs(Etcd)
 	if err != nil {
@@ -488,14 +555,14 @@ func TestEveryFlagHasATestedEffect(t *testing.T) {
 	}
 	for _, f := range Flags() {
 		e, here := effects[f.Name]
-		if f.Group == Own && !here || f.NoEffect != "" {
+		if f.NoEffect != "" {
 			if here {
 				t.Errorf("--%s is listed in effects, but is ignored or unsupported", f.Name)
 			}
 			continue
 		}
 		if !here {
-			if effectsElsewhere[f.Name] == "" {
+			if f.field == nil && effectsElsewhere[f.Name] == "" {
 				t.Errorf("no test covers the effect of --%s", f.Name)
 			}
 			continue

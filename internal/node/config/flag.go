@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/origin"
 )
@@ -82,6 +83,15 @@ type Flag struct {
 	// NoEtcdVariable is set for Kvorum's own flags since 0.3.0. An environment that was written for
 	// an earlier release may use the name with the prefix ETCD_ for another purpose.
 	NoEtcdVariable bool
+	// Embeddable allows one of Kvorum's own flags in kvorum.Config.Flags. It is false for a flag
+	// that affects the whole process, or that a field of kvorum.Config replaces.
+	Embeddable bool
+	// Uniform is the result of FitsAll for one of Kvorum's own flags.
+	Uniform bool
+
+	// field returns the address of the setting that takes the flag's value; see setFields. It is
+	// nil if the builder has to convert the value, or to combine it with other flags.
+	field func(*node.Config) any
 }
 
 // Variables returns the environment variables for the flag in order of precedence: KVORUM_NAME,
@@ -102,10 +112,7 @@ func (f *Flag) FitsAll() bool {
 	case Clustering:
 		return strings.HasPrefix(f.Name, "auto-") || f.Name == "strict-reconfig-check"
 	case Own:
-		return f.Name == "console-read-only" || f.Name == "snapshot-send-rate" ||
-			f.Name == "fair-scheduling" || f.Name == "user-rate-limits" ||
-			f.Name == "memory-budget" || f.Name == "max-leases" || f.Name == "kubernetes-shares" ||
-			strings.HasPrefix(f.Name, "archive-") || strings.HasPrefix(f.Name, "remove-")
+		return f.Uniform
 	}
 	return f.Kind != URLs && f.Name != "name" && !strings.HasSuffix(f.Name, "-dir")
 }

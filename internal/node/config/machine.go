@@ -12,20 +12,17 @@ var validZone = regexp.MustCompile(`^[\w./:-]{0,63}$`)
 // minRebuildAfter keeps a restart from counting as the loss of a machine.
 const minRebuildAfter = 10 * time.Second
 
-// addMachine reads the flags that concern logical clusters.
+// addMachine checks the flags that concern logical clusters.
 func (s *builder) addMachine() error {
-	if s.Zone = s.flags.Text("zone"); !validZone.MatchString(s.Zone) {
+	if !validZone.MatchString(s.Zone) {
 		return usage.Errorf("invalid --zone %.80q: use at most 63 letters, digits, dashes, "+
 			"underscores, dots, colons and slashes", s.Zone)
 	}
-	s.ForbidOpenClusters = s.flags.Bool("forbid-open-clusters")
-	s.ShareProcessMetrics = s.flags.Bool("share-process-metrics")
-	s.ReserveQuotas = s.flags.Bool("reserve-quotas")
 	if s.ReserveQuotas && s.Server.Tuning.QuotaBytes < 0 {
 		return usage.Errorf("--reserve-quotas requires a default quota: remove the negative " +
 			"--quota-backend-bytes")
 	}
-	switch s.RebuildAfter = s.flags.Duration("autopilot-rebuild-after"); {
+	switch {
 	case s.RebuildAfter == 0:
 	case s.RebuildAfter < minRebuildAfter:
 		return usage.Errorf("invalid --autopilot-rebuild-after %v: use at least %v, or 0s",
@@ -33,7 +30,6 @@ func (s *builder) addMachine() error {
 	case !s.flags.Given("autopilot") && !s.flags.Bool("autopilot-if-new"):
 		return usage.Errorf("--autopilot-rebuild-after requires --autopilot")
 	}
-	s.Entry.Join.Learner = s.flags.Bool("learner")
 	if s.Entry.Join.Learner && !s.started && s.flags.Text("join") == "" {
 		return usage.Errorf("--learner requires --join: set it to the URL of a running member")
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"math"
 	"net"
@@ -66,7 +67,8 @@ func CommandConfig(f *Config) (*node.Config, error) {
 func (s *builder) build() (*node.Config, error) {
 	f := s.flags
 	s.Config = &node.Config{Flags: f.Redacted()}
-	name := f.Text("name")
+	f.setFields(s.Config)
+	name := s.Server.Name
 	if name == "" {
 		return nil, usage.Errorf("--name is empty: specify a name for this member")
 	}
@@ -76,14 +78,8 @@ func (s *builder) build() (*node.Config, error) {
 	if err := s.addURLs(); err != nil {
 		return nil, err
 	}
-	s.Server = server.Config{
-		Name: name, DataDir: f.Text("data-dir"),
-		InitialClusterToken: f.Text("initial-cluster-token"),
-		TickInterval:        time.Duration(f.Number("heartbeat-interval")) * time.Millisecond,
-		ElectionTicks:       int(f.Number("election-timeout") / f.Number("heartbeat-interval")),
-		ForceNewCluster:     f.Bool("force-new-cluster"),
-		HoldUpgrade:         f.Bool("hold-upgrade"),
-	}
+	s.Server.TickInterval = time.Duration(f.Number("heartbeat-interval")) * time.Millisecond
+	s.Server.ElectionTicks = int(f.Number("election-timeout") / f.Number("heartbeat-interval"))
 	if s.Server.DataDir == "" {
 		s.Server.DataDir = name + map[Dialect]string{
 			Serve: ".kvorum", Etcd: ".etcd",
@@ -137,6 +133,32 @@ func (s *builder) build() (*node.Config, error) {
 		return s.Config, err
 	}
 	return s.Config, s.addMachine()
+}
+
+// setFields stores the value of each flag that has a Flag.field.
+func (c *Config) setFields(cfg *node.Config) {
+	for i := range table {
+		f := &table[i]
+		if f.field == nil {
+			continue
+		}
+		switch field := f.field(cfg).(type) {
+		case *bool:
+			*field = c.Bool(f.Name)
+		case *int:
+			*field = c.Int(f.Name)
+		case *int64:
+			*field = c.Number(f.Name)
+		case *time.Duration:
+			*field = c.Duration(f.Name)
+		case *string:
+			*field = c.Text(f.Name)
+		case *[]string:
+			*field = c.List(f.Name)
+		default:
+			panic(fmt.Sprintf("config: the field of --%s has the type %T", f.Name, field))
+		}
+	}
 }
 
 // checkFirstStart validates the settings that matter only to a member without data.
@@ -278,41 +300,21 @@ func logBytes(entries, defaultEntries, defaultBytes int64) int64 {
 // would time out waiting for a chunk.
 const minSnapshotSendRate = 64 << 10
 
-// addSettings reads the flags that configure the server's components.
+// addSettings converts and checks the flags that configure the server's components.
 func (s *builder) addSettings() error {
 	f, c := s.flags, &s.Server
 	c.MaxRequestBytes = s.maxRequestBytes()
 	c.MaxTxnOps = s.within("max-txn-ops", 1, math.MaxInt)
-	c.MaxLeases = s.within("max-leases", 0, math.MaxInt)
-	c.KubernetesShares = f.Bool("kubernetes-shares")
-	c.QuotaBytes = f.Number("quota-backend-bytes")
-
-	c.WatchProgressInterval = f.Duration("watch-progress-notify-interval")
 	c.NoEarlyProgress = !f.Bool("watch-early-progress")
 
-	c.AuthToken = f.Text("auth-token")
 	c.AuthTokenTTL = time.Duration(min(f.Number("auth-token-ttl"), math.MaxInt32)) * time.Second
 	c.BcryptCost = s.within("bcrypt-cost", 4, 31)
-	c.ClientCertAuth = f.Bool("client-cert-auth")
+	c.ClientCertAuth = s.ClientTLS.Options.ClientCertAuth
 
 	c.CompactHashCheck = f.Gate("CompactHashCheck")
-	c.CompactHashCheckTime = f.Duration("compact-hash-check-time")
-	c.CorruptCheckTime = f.Duration("corrupt-check-time")
 	c.InitialCorruptCheck = f.Gate("InitialCorruptCheck")
-
-	c.StrictReconfig = f.Bool("strict-reconfig-check")
 	c.ForceReconfig = !c.StrictReconfig
-	c.MaxLearners = f.Int("max-learners")
-	c.RemoveDeadAfter = f.Duration("remove-dead-after")
-	c.RemoveDeadFloor = f.Int("remove-dead-floor")
 
-	c.EtcdVersion = f.Text("etcd-version")
-	c.StrictAuth = f.Bool("strict-auth")
-	c.RaiseClusterVersion = f.Bool("raise-cluster-version")
-
-	c.WarnApply = f.Duration("warning-apply-duration")
-	c.WarnRequest = f.Duration("warning-unary-request-duration")
-	c.SnapshotSendRate = f.Number("snapshot-send-rate")
 	if rate := c.SnapshotSendRate; rate != 0 && rate < minSnapshotSendRate {
 		return usage.Errorf("invalid --snapshot-send-rate %d: must be at least %d, or 0 to "+
 			"choose the rate automatically", rate, minSnapshotSendRate)
@@ -361,13 +363,10 @@ func (s *builder) addCompaction(mode, retention string) error {
 
 func (s *builder) addServers() {
 	f := s.flags
-	s.ReusePort, s.ReuseAddress = f.Bool("socket-reuse-port"), f.Bool("socket-reuse-address")
-	s.HTTP = node.HTTP{
-		ArchiveURL: archiveURL(f.Text("archive")), ArchiveEncrypted: f.Text("archive-key") != "",
-		Gateway: f.Bool("enable-grpc-gateway"), ConsoleReadOnly: f.Bool("console-read-only"),
-		Pprof: f.Bool("enable-pprof") || f.Text("log-level") == "debug",
-		CORS:  s.givenList("cors"), Hosts: s.givenList("host-whitelist"),
-	}
+	s.HTTP.ArchiveURL = archiveURL(f.Text("archive"))
+	s.HTTP.ArchiveEncrypted = f.Text("archive-key") != ""
+	s.HTTP.Pprof = f.Bool("enable-pprof") || f.Text("log-level") == "debug"
+	s.HTTP.CORS, s.HTTP.Hosts = s.givenList("cors"), s.givenList("host-whitelist")
 	s.Program.Extensive = f.Text("metrics") == "extensive"
 	for _, g := range f.Gates() {
 		s.Program.Features = append(s.Program.Features,
@@ -381,12 +380,7 @@ func (s *builder) addServers() {
 			PerMillion: f.Int("distributed-tracing-sampling-rate"),
 		}
 	}
-	s.GRPC = node.GRPC{
-		MaxStreams:   uint32(cmp.Or(min(f.Int("max-concurrent-streams"), maxStreams), maxStreams)),
-		PingIdle:     f.Duration("grpc-keepalive-interval"),
-		PingTimeout:  f.Duration("grpc-keepalive-timeout"),
-		StrictHealth: f.Bool("strict-health"),
-	}
+	s.GRPC.MaxStreams = uint32(cmp.Or(min(f.Int("max-concurrent-streams"), maxStreams), maxStreams))
 	if pause := f.Duration("grpc-keepalive-min-time"); pause > 0 {
 		s.GRPC.PingMin = pause
 	}

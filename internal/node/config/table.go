@@ -1,6 +1,10 @@
 package config
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/kvorum/kvorum/internal/node"
+)
 
 // Reasons why flags have no effect, each shared by several flags.
 const (
@@ -20,12 +24,14 @@ const (
 var table = []Flag{
 	{
 		Name: "name", Group: Member, Default: "default", Common: true,
-		Help: "Name of this member in the cluster",
+		Help:  "Name of this member in the cluster",
+		field: func(c *node.Config) any { return &c.Server.Name },
 	},
 	{
 		Name: "data-dir", Group: Member, Common: true,
 		Help: "Path to the data directory (default NAME.kvorum for kvorum serve, NAME.etcd for " +
 			"etcd)",
+		field: func(c *node.Config) any { return &c.Server.DataDir },
 	},
 	{Name: "wal-dir", Group: Member, Help: "Separate directory for the Raft log (WAL), such as " +
 		"on a dedicated disk"},
@@ -75,9 +81,12 @@ var table = []Flag{
 		Name: "memory-mlock", Kind: Bool, Group: Member, Default: "false",
 		Help: "Lock the database in RAM", NoEffect: "the database is not memory-mapped",
 	},
-	{Name: "quota-backend-bytes", Kind: Int, Group: Member, Default: "0", Common: true,
+	{
+		Name: "quota-backend-bytes", Kind: Int, Group: Member, Default: "0", Common: true,
 		Help: "Storage quota in bytes for all retained revisions; writes are rejected when it is " +
-			"exceeded (0: 2 GiB, or automatic with --autopilot)"},
+			"exceeded (0: 2 GiB, or automatic with --autopilot)",
+		field: func(c *node.Config) any { return &c.Server.QuotaBytes },
+	},
 	{
 		Name: "backend-bbolt-freelist-type", Group: Member,
 		Help: "Freelist type of the bbolt database", NoEffect: noBolt,
@@ -110,27 +119,34 @@ var table = []Flag{
 	},
 	{
 		Name: "grpc-keepalive-interval", Kind: Duration, Group: Member, Default: "2h0m0s",
-		Help: "Interval between keep-alive pings to an idle client (0: no pings)",
+		Help:  "Interval between keep-alive pings to an idle client (0: no pings)",
+		field: func(c *node.Config) any { return &c.GRPC.PingIdle },
 	},
 	{
 		Name: "grpc-keepalive-timeout", Kind: Duration, Group: Member, Default: "20s",
-		Help: "Time to wait for a client's response to a keep-alive ping (0: no pings)",
+		Help:  "Time to wait for a client's response to a keep-alive ping (0: no pings)",
+		field: func(c *node.Config) any { return &c.GRPC.PingTimeout },
 	},
 	{
 		Name: "socket-reuse-port", Kind: Bool, Group: Member, Default: "false",
-		Help: "Set SO_REUSEPORT on listeners, so that several processes can bind the same port",
+		Help:  "Set SO_REUSEPORT on listeners, so that several processes can bind the same port",
+		field: func(c *node.Config) any { return &c.ReusePort },
 	},
 	{
 		Name: "socket-reuse-address", Kind: Bool, Group: Member, Default: "false",
-		Help: "Set SO_REUSEADDR on listeners, so that they can bind an address in TIME_WAIT",
+		Help:  "Set SO_REUSEADDR on listeners, so that they can bind an address in TIME_WAIT",
+		field: func(c *node.Config) any { return &c.ReuseAddress },
 	},
 	{
 		Name: "enable-grpc-gateway", Kind: Bool, Group: Member, Default: "true",
-		Help: "Serve the gRPC JSON gateway under /v3/",
+		Help:  "Serve the gRPC JSON gateway under /v3/",
+		field: func(c *node.Config) any { return &c.HTTP.Gateway },
 	},
 	{
 		Name: "console-read-only", Kind: Bool, Group: Own, Default: "false",
-		Help: "Make the web console at /console/ read-only",
+		Help:       "Make the web console at /console/ read-only",
+		Embeddable: true, Uniform: true,
+		field: func(c *node.Config) any { return &c.HTTP.ConsoleReadOnly },
 	},
 	{
 		Name: "raft-read-timeout", Kind: Duration, Group: Member, Default: "5s",
@@ -165,7 +181,8 @@ var table = []Flag{
 	},
 	{
 		Name: "initial-cluster-token", Group: Clustering, Default: "etcd-cluster", Common: true,
-		Help: "Token that distinguishes clusters that are bootstrapped with the same addresses",
+		Help:  "Token that distinguishes clusters that are bootstrapped with the same addresses",
+		field: func(c *node.Config) any { return &c.Server.InitialClusterToken },
 	},
 	{
 		Name: "advertise-client-urls", Kind: URLs, Group: Clustering,
@@ -220,7 +237,8 @@ var table = []Flag{
 		Help: "Suffix of the SRV service name that --discovery-srv looks up"},
 	{
 		Name: "strict-reconfig-check", Kind: Bool, Group: Clustering, Default: "true",
-		Help: "Reject membership changes that would cause a loss of quorum",
+		Help:  "Reject membership changes that would cause a loss of quorum",
+		field: func(c *node.Config) any { return &c.Server.StrictReconfig },
 	},
 	{
 		Name: "pre-vote", Kind: Bool, Group: Clustering, Default: "true",
@@ -245,18 +263,24 @@ var table = []Flag{
 
 	{
 		Name: "cert-file", Group: Security, Common: true,
-		Help: "TLS server certificate file (PEM) for the client URLs",
+		Help:  "TLS server certificate file (PEM) for the client URLs",
+		field: func(c *node.Config) any { return &c.ClientTLS.Options.CertFile },
 	},
-	{Name: "key-file", Group: Security, Common: true, Help: "Private key file for --cert-file"},
+	{
+		Name: "key-file", Group: Security, Common: true, Help: "Private key file for --cert-file",
+		field: func(c *node.Config) any { return &c.ClientTLS.Options.KeyFile },
+	},
 	{
 		Name: "client-cert-auth", Kind: Bool, Group: Security, Default: "false", Common: true,
 		Help: "Require client certificates signed by --trusted-ca-file (mTLS), and use their " +
 			"common name as the user name",
+		field: func(c *node.Config) any { return &c.ClientTLS.Options.ClientCertAuth },
 	},
 	{
 		Name: "trusted-ca-file", Group: Security, Common: true,
 		Help: "CA certificate file for verifying clients; setting it makes client certificates " +
 			"mandatory",
+		field: func(c *node.Config) any { return &c.ClientTLS.Options.TrustedCAFile },
 	},
 	{
 		Name: "client-cert-file", Group: Security,
@@ -268,61 +292,80 @@ var table = []Flag{
 	},
 	{
 		Name: "client-crl-file", Group: Security,
-		Help: "Certificate revocation list (CRL) for client certificates, in PEM or DER",
+		Help:  "Certificate revocation list (CRL) for client certificates, in PEM or DER",
+		field: func(c *node.Config) any { return &c.ClientTLS.Options.CRLFile },
 	},
 	{
 		Name: "client-cert-allowed-hostname", Kind: List, Group: Security,
-		Help: "Allowed hostnames in client certificates",
+		Help:  "Allowed hostnames in client certificates",
+		field: func(c *node.Config) any { return &c.ClientTLS.Options.AllowedHostnames },
 	},
 	{
 		Name: "client-cert-allowed-cn", Kind: List, Group: Own,
-		Help: "Allowed common names (CN) in client certificates",
+		Help:  "Allowed common names (CN) in client certificates",
+		field: func(c *node.Config) any { return &c.ClientTLS.Options.AllowedCNs },
 	},
 	{
 		Name: "shared-crl-file", Group: Own,
 		Help: "Signed certificate revocation lists (CRLs) of the client and peer CAs. Members " +
 			"exchange their lists, and close the connections of revoked certificates",
+		field: func(c *node.Config) any { return &c.SharedCRLFile },
 	},
 	{
 		Name: "auto-tls", Kind: Bool, Group: Security, Default: "false", Common: true,
-		Help: "Generate a self-signed certificate for the client URLs",
+		Help:  "Generate a self-signed certificate for the client URLs",
+		field: func(c *node.Config) any { return &c.ClientTLS.Auto },
 	},
 	{
 		Name: "peer-cert-file", Group: Security, Common: true,
-		Help: "TLS certificate file (PEM) for the peer URLs and for connections to other members",
+		Help:  "TLS certificate file (PEM) for the peer URLs and for connections to other members",
+		field: func(c *node.Config) any { return &c.PeerTLS.Options.CertFile },
 	},
-	{Name: "peer-key-file", Group: Security, Common: true,
-		Help: "Private key file for --peer-cert-file"},
+	{
+		Name: "peer-key-file", Group: Security, Common: true,
+		Help:  "Private key file for --peer-cert-file",
+		field: func(c *node.Config) any { return &c.PeerTLS.Options.KeyFile },
+	},
 	{
 		Name: "peer-client-cert-auth", Kind: Bool, Group: Security, Default: "false", Common: true,
-		Help: "Require peer certificates signed by --peer-trusted-ca-file (mTLS)",
+		Help:  "Require peer certificates signed by --peer-trusted-ca-file (mTLS)",
+		field: func(c *node.Config) any { return &c.PeerTLS.Options.ClientCertAuth },
 	},
 	{
 		Name: "peer-trusted-ca-file", Group: Security, Common: true,
-		Help: "CA certificate file for verifying peers; implies --peer-client-cert-auth",
+		Help:  "CA certificate file for verifying peers; implies --peer-client-cert-auth",
+		field: func(c *node.Config) any { return &c.PeerTLS.Options.TrustedCAFile },
 	},
 	{
 		Name: "peer-client-cert-file", Group: Security,
 		Help: "TLS client certificate file for connections to other members (default " +
 			"--peer-cert-file)",
+		field: func(c *node.Config) any { return &c.PeerTLS.Options.ClientCertFile },
 	},
-	{Name: "peer-client-key-file", Group: Security,
-		Help: "Private key file for --peer-client-cert-file"},
+	{
+		Name: "peer-client-key-file", Group: Security,
+		Help:  "Private key file for --peer-client-cert-file",
+		field: func(c *node.Config) any { return &c.PeerTLS.Options.ClientKeyFile },
+	},
 	{
 		Name: "peer-crl-file", Group: Security,
-		Help: "Certificate revocation list (CRL) for peer certificates, in PEM or DER",
+		Help:  "Certificate revocation list (CRL) for peer certificates, in PEM or DER",
+		field: func(c *node.Config) any { return &c.PeerTLS.Options.CRLFile },
 	},
 	{
 		Name: "peer-cert-allowed-cn", Kind: List, Group: Security,
-		Help: "Allowed common names (CN) in peer certificates",
+		Help:  "Allowed common names (CN) in peer certificates",
+		field: func(c *node.Config) any { return &c.PeerTLS.Options.AllowedCNs },
 	},
 	{
 		Name: "peer-cert-allowed-hostname", Kind: List, Group: Security,
-		Help: "Allowed hostnames in peer certificates",
+		Help:  "Allowed hostnames in peer certificates",
+		field: func(c *node.Config) any { return &c.PeerTLS.Options.AllowedHostnames },
 	},
 	{
 		Name: "peer-auto-tls", Kind: Bool, Group: Security, Default: "false", Common: true,
-		Help: "Generate a self-signed certificate for the peer URLs",
+		Help:  "Generate a self-signed certificate for the peer URLs",
+		field: func(c *node.Config) any { return &c.PeerTLS.Auto },
 	},
 	{
 		Name: "self-signed-cert-validity", Kind: Uint, Group: Security, Default: "1",
@@ -356,6 +399,7 @@ var table = []Flag{
 		Name: "auth-token", Group: Auth, Default: "simple",
 		Help: "Authentication token type: simple, or jwt with options " +
 			"(jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=10m)",
+		field: func(c *node.Config) any { return &c.Server.AuthToken },
 	},
 	{
 		Name: "bcrypt-cost", Kind: Uint, Group: Auth, Default: "10",
@@ -411,7 +455,8 @@ var table = []Flag{
 			"(maxage, days) and number (maxbackups) of old files (0: no limit)"},
 	{
 		Name: "warning-unary-request-duration", Kind: Duration, Group: Logging, Default: "300ms",
-		Help: "Log a warning for unary requests that take longer than this",
+		Help:  "Log a warning for unary requests that take longer than this",
+		field: func(c *node.Config) any { return &c.Server.WarnRequest },
 	},
 
 	{
@@ -439,10 +484,12 @@ var table = []Flag{
 		Name: "corrupt-check-time", Kind: Duration, Group: Features, Default: "0s",
 		Help: "Interval between corruption checks that compare the members' entire databases (0: " +
 			"disabled)",
+		field: func(c *node.Config) any { return &c.Server.CorruptCheckTime },
 	},
 	{
 		Name: "compact-hash-check-time", Kind: Duration, Group: Features, Default: "1m0s",
-		Help: "Interval between the hash comparisons of the CompactHashCheck feature gate",
+		Help:  "Interval between the hash comparisons of the CompactHashCheck feature gate",
+		field: func(c *node.Config) any { return &c.Server.CompactHashCheckTime },
 	},
 	{
 		Name: "compaction-batch-limit", Kind: Int, Group: Features, Default: "0",
@@ -460,10 +507,12 @@ var table = []Flag{
 		Name: "watch-progress-notify-interval", Kind: Duration, Group: Features, Default: "0s",
 		Help: "Interval between progress notifications for watches that request them (0s: 10 " +
 			"minutes)",
+		field: func(c *node.Config) any { return &c.Server.WatchProgressInterval },
 	},
 	{
 		Name: "warning-apply-duration", Kind: Duration, Group: Features, Default: "100ms",
-		Help: "Log a warning for requests that take longer than this to apply",
+		Help:  "Log a warning for requests that take longer than this to apply",
+		field: func(c *node.Config) any { return &c.Server.WarnApply },
 	},
 	{
 		Name: "bootstrap-defrag-threshold-megabytes", Kind: Uint, Group: Features, Default: "0",
@@ -474,6 +523,7 @@ var table = []Flag{
 		Name: "max-learners", Kind: Int, Group: Features, Default: "1",
 		Help: "Maximum number of learners, not counting those that are promoted automatically " +
 			"(0: no limit)",
+		field: func(c *node.Config) any { return &c.Server.MaxLearners },
 	},
 	{
 		Name: "downgrade-check-time", Kind: Duration, Group: Features, Default: "5s",
@@ -484,10 +534,13 @@ var table = []Flag{
 		Help: "Number of Raft log entries to keep for lagging members. Converted to bytes at 256 " +
 			"per entry; the default and higher values mean at least 64 MiB"},
 
-	{Name: "force-new-cluster", Kind: Bool, Group: Unsafe, Default: "false",
+	{
+		Name: "force-new-cluster", Kind: Bool, Group: Unsafe, Default: "false",
 		Help: "Restart this member on its existing data as a single-member cluster, after a " +
 			"permanent loss of quorum. Writes that only the other members had are lost. Takes " +
-			"effect only once; see docs/operations/disaster-recovery.md"},
+			"effect only once; see docs/operations/disaster-recovery.md",
+		field: func(c *node.Config) any { return &c.Server.ForceNewCluster },
+	},
 	{
 		Name: "unsafe-no-fsync", Kind: Bool, Group: Unsafe, Default: "false",
 		Help: "Do not sync writes to disk", NoEffect: "Kvorum always syncs",
@@ -518,21 +571,36 @@ var table = []Flag{
 		Help: "NAME:PASSWORD of the root user, for --join and --discover if authentication is " +
 			"enabled",
 	},
-	{Name: "learner", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
-		Help: "With --join, remain a learner: host logical clusters without enlarging the quorum"},
-	{Name: "zone", Group: Own, NoEtcdVariable: true,
+	{
+		Name: "learner", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
+		Help:  "With --join, remain a learner: host logical clusters without enlarging the quorum",
+		field: func(c *node.Config) any { return &c.Entry.Join.Learner },
+	},
+	{
+		Name: "zone", Group: Own, NoEtcdVariable: true,
 		Help: "Failure domain of this machine, such as a rack or an availability zone. The " +
-			"members of a logical cluster are spread over zones"},
-	{Name: "forbid-open-clusters", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
+			"members of a logical cluster are spread over zones",
+		field: func(c *node.Config) any { return &c.Zone },
+	},
+	{
+		Name: "forbid-open-clusters", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
 		Help: "Reject any request that would leave a logical cluster with neither " +
 			"authentication nor a client name, and require the root role for /metrics and " +
-			"/debug/ on the root's client and peer URLs; set it on all members"},
-	{Name: "share-process-metrics", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
+			"/debug/ on the root's client and peer URLs; set it on all members",
+		field: func(c *node.Config) any { return &c.ForbidOpenClusters },
+	},
+	{
+		Name: "share-process-metrics", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
 		Help: "Include the process's memory, CPU and file metrics in those of each logical " +
-			"cluster. Tenants can then observe each other's load"},
-	{Name: "reserve-quotas", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
+			"cluster. Tenants can then observe each other's load",
+		field: func(c *node.Config) any { return &c.ShareProcessMetrics },
+	},
+	{
+		Name: "reserve-quotas", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
 		Help: "Host a logical cluster only if the disk has room for twice its quota, in addition " +
-			"to that of the others"},
+			"to that of the others",
+		field: func(c *node.Config) any { return &c.ReserveQuotas },
+	},
 	{Name: "discover", Group: Own, Common: true,
 		Help: "Source of peer addresses for discovery: dns:NAME for all addresses of a DNS name, " +
 			"dns-srv:NAME for SRV records, or a list of peer addresses"},
@@ -540,41 +608,74 @@ var table = []Flag{
 		Help: "Location of a witness that breaks ties between 2 or 4 members: a shared directory " +
 			"or s3://BUCKET/PREFIX. It is added if the cluster has never had one; use " +
 			"\"kvorum witness\" to replace or remove it"},
-	{Name: "archive", Group: Own, Common: true,
+	{
+		Name: "archive", Group: Own, Common: true,
 		Help: "Location of the continuous backup for point-in-time recovery: a directory or " +
-			"s3://BUCKET/PREFIX. Use the same value on all members"},
-	{Name: "archive-key", Kind: Secret, Group: Own,
+			"s3://BUCKET/PREFIX. Use the same value on all members",
+		Embeddable: true,
+	},
+	{
+		Name: "archive-key", Kind: Secret, Group: Own,
 		Help: "Key file from age-keygen with which the archive is encrypted. Use the same key on " +
-			"all members, and keep a copy elsewhere"},
-	{Name: "archive-all-days", Kind: Uint, Group: Own, Default: "7",
+			"all members, and keep a copy elsewhere",
+		Embeddable: true, Uniform: true,
+	},
+	{
+		Name: "archive-all-days", Kind: Uint, Group: Own, Default: "7",
 		Help: "Number of days for which the archive keeps every point in time; older data is " +
 			"pruned after each base snapshot. The time between two base snapshots counts as at " +
-			"most 36 hours, so a cluster with few writes keeps more"},
-	{Name: "archive-daily-days", Kind: Uint, Group: Own, Default: "31",
-		Help: "Number of days for which the archive keeps one snapshot per day"},
-	{Name: "archive-weekly-days", Kind: Uint, Group: Own, Default: "366",
-		Help: "Number of days for which the archive keeps one snapshot per week"},
-	{Name: "archive-try-interval", Kind: Duration, Group: Own, Default: "24h0m0s",
+			"most 36 hours, so a cluster with few writes keeps more",
+		Embeddable: true, Uniform: true,
+	},
+	{
+		Name: "archive-daily-days", Kind: Uint, Group: Own, Default: "31",
+		Help:       "Number of days for which the archive keeps one snapshot per day",
+		Embeddable: true, Uniform: true,
+	},
+	{
+		Name: "archive-weekly-days", Kind: Uint, Group: Own, Default: "366",
+		Help:       "Number of days for which the archive keeps one snapshot per week",
+		Embeddable: true, Uniform: true,
+	},
+	{
+		Name: "archive-try-interval", Kind: Duration, Group: Own, Default: "24h0m0s",
 		Help: "Interval between restore tests, which restore the archive to a temporary " +
-			"directory and compare the result with the cluster's data (0s: disabled)"},
-	{Name: "etcd-version", Group: Own,
+			"directory and compare the result with the cluster's data (0s: disabled)",
+		Embeddable: true, Uniform: true,
+	},
+	{
+		Name: "etcd-version", Group: Own,
 		Help: "Exact version of the etcd being replaced, such as 3.5.21, if no etcd member " +
-			"is running; selects the rules for authentication and for replaying etcd's log"},
-	{Name: "strict-auth", Kind: Bool, Group: Own, Default: "false",
+			"is running; selects the rules for authentication and for replaying etcd's log",
+		field: func(c *node.Config) any { return &c.Server.EtcdVersion },
+	},
+	{
+		Name: "strict-auth", Kind: Bool, Group: Own, Default: "false",
 		NoEtcdVariable: true,
 		Help: "Require credentials for all requests, even if the cluster was migrated from an " +
-			"etcd before 3.5.28 or 3.6.9, which serves some without them"},
-	{Name: "raise-cluster-version", Kind: Bool, Group: Own, Default: "false",
+			"etcd before 3.5.28 or 3.6.9, which serves some without them",
+		field: func(c *node.Config) any { return &c.Server.StrictAuth },
+	},
+	{
+		Name: "raise-cluster-version", Kind: Bool, Group: Own, Default: "false",
 		NoEtcdVariable: true,
 		Help: "After a migration from etcd 3.5 or 3.6, permanently raise the cluster version to " +
-			"3.7; implies --strict-auth, and the older etcd cannot restore later snapshots"},
-	{Name: "hold-upgrade", Kind: Bool, Group: Own, Default: "false",
+			"3.7; implies --strict-auth, and the older etcd cannot restore later snapshots",
+		field: func(c *node.Config) any { return &c.Server.RaiseClusterVersion },
+	},
+	{
+		Name: "hold-upgrade", Kind: Bool, Group: Own, Default: "false",
 		Help: "Keep a rollback possible: prevent the cutover from etcd, even while this member " +
 			"is down, and keep the cluster's feature level from rising; features that need " +
-			"either stay off"},
-	{Name: "leader-priority", Kind: Uint, Group: Own, Default: "0", Common: true,
+			"either stay off",
+		field: func(c *node.Config) any { return &c.Server.HoldUpgrade },
+	},
+	{
+		Name: "leader-priority", Kind: Uint, Group: Own, Default: "0", Common: true,
 		Help: "Preference for this member as the leader, from 0 to 1000; leadership moves to the " +
-			"healthy, caught-up member with the highest priority"},
+			"healthy, caught-up member with the highest priority",
+		Embeddable: true,
+	},
 	{Name: "statefulset", Group: Own,
 		Help: "Name of the Kubernetes StatefulSet whose pods are the members. On a scale-down, a " +
 			"member leaves the cluster; if its pod returns, it rejoins as a new member on its " +
@@ -582,91 +683,166 @@ var table = []Flag{
 	{Name: "statefulset-voters", Kind: Uint, Group: Own, Default: "0", NoEtcdVariable: true,
 		Help: "Pods of --statefulset with this ordinal or a higher one join as permanent " +
 			"learners, which host logical clusters (0: all pods vote)"},
-	{Name: "auto-join", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
+	{
+		Name: "auto-join", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
 		Help: "If the other members of --initial-cluster are running without this member, add it " +
-			"to their cluster at startup, even if it was removed before"},
-	{Name: "initial-snapshot", Group: Own, NoEtcdVariable: true,
+			"to their cluster at startup, even if it was removed before",
+		field: func(c *node.Config) any { return &c.Entry.AutoJoin },
+	},
+	{
+		Name: "initial-snapshot", Group: Own, NoEtcdVariable: true,
 		Help: "Snapshot file to restore if this member bootstraps a new cluster; use the same " +
 			"file on all initial members, which wait for the one with the lowest peer URL. The " +
 			"revision jumps to a value derived from the clock, and earlier revisions are " +
 			"compacted. A member that has data or joins a cluster ignores the file; after " +
-			"set-aside, it does not bootstrap a new cluster"},
+			"set-aside, it does not bootstrap a new cluster",
+		field: func(c *node.Config) any { return &c.Entry.Snapshot },
+	},
 	{Name: "initial-root-password", Kind: Secret, Group: Own, NoEtcdVariable: true,
 		Help: "If authentication is disabled at startup, give root this password and enable " +
 			"authentication before serving clients. It does not apply to logical clusters"},
-	{Name: "memory-budget", Group: Own, Default: "auto", Common: true,
+	{
+		Name: "memory-budget", Group: Own, Default: "auto", Common: true,
 		Help: "Memory that the member may use, such as 512MiB or 2GiB, at least 64MiB; near the " +
 			"limit it shrinks its caches, delays writes and finally rejects them (auto: 90% of " +
-			"the container's memory limit, if any; off: no budget)"},
-	{Name: "fair-scheduling", Kind: Bool, Group: Own, Default: "true",
+			"the container's memory limit, if any; off: no budget)",
+		Uniform: true,
+	},
+	{
+		Name: "fair-scheduling", Kind: Bool, Group: Own, Default: "true",
 		Help: "While CPU time is short, queue the heaviest users (without authentication, " +
-			"certificate names or hosts) so that lighter ones keep their latency"},
-	{Name: "user-rate-limits", Kind: List, Group: Own, Common: true,
+			"certificate names or hosts) so that lighter ones keep their latency",
+		Embeddable: true, Uniform: true,
+	},
+	{
+		Name: "user-rate-limits", Kind: List, Group: Own, Common: true,
 		Help: "Maximum request cost per second on this member, by user, such as " +
 			"batch=500,*=5000; a small request costs 1, and * applies to each other user except " +
-			"root, and to each unauthenticated host"},
-	{Name: "kubernetes-shares", Kind: Bool, Group: Own, Default: "false",
+			"root, and to each unauthenticated host",
+		Embeddable: true, Uniform: true,
+	},
+	{
+		Name: "kubernetes-shares", Kind: Bool, Group: Own, Default: "false",
 		Help: "Reject or delay only the Kubernetes resource that fills or saturates the store, " +
-			"and compact the history before others are rejected; set it on all members"},
-	{Name: "max-leases", Kind: Uint, Group: Own, Default: "0",
+			"and compact the history before others are rejected; set it on all members",
+		Embeddable: true, Uniform: true,
+		field: func(c *node.Config) any { return &c.Server.KubernetesShares },
+	},
+	{
+		Name: "max-leases", Kind: Uint, Group: Own, Default: "0",
 		NoEtcdVariable: true,
 		Help: "Maximum number of leases in the cluster, of which one client gets at most eight " +
-			"ninths; 0 means no limit"},
-	{Name: "audit-log", Kind: Text, Group: Own, Common: true,
+			"ninths; 0 means no limit",
+		Embeddable: true, Uniform: true,
+		field: func(c *node.Config) any { return &c.Server.MaxLeases },
+	},
+	{
+		Name: "audit-log", Kind: Text, Group: Own, Common: true,
 		Help: "File to which writes, administration, logins and denied requests are appended as " +
-			"JSON lines, or stdout"},
-	{Name: "audit-log-reads", Kind: List, Group: Own,
-		Help: "Key prefixes whose reads are also recorded in the audit log, or * for all keys"},
-	{Name: "audit-log-max-size", Kind: Text, Group: Own, Default: "100MiB",
-		Help: "Size at which the audit log is rotated (0: never, for use with logrotate)"},
-	{Name: "audit-log-max-files", Kind: Uint, Group: Own, Default: "10",
-		Help: "Number of rotated audit log files to keep"},
-	{Name: "audit-log-on-failure", Kind: Text, Group: Own, Default: "continue",
+			"JSON lines, or stdout",
+		Embeddable: true,
+	},
+	{
+		Name: "audit-log-reads", Kind: List, Group: Own,
+		Help: "Key prefixes whose reads are also recorded in the audit log, or * for all " +
+			"keys",
+		Embeddable: true,
+	},
+	{
+		Name: "audit-log-max-size", Kind: Text, Group: Own, Default: "100MiB",
+		Help:       "Size at which the audit log is rotated (0: never, for use with logrotate)",
+		Embeddable: true,
+	},
+	{
+		Name: "audit-log-max-files", Kind: Uint, Group: Own, Default: "10",
+		Help:       "Number of rotated audit log files to keep",
+		Embeddable: true,
+	},
+	{
+		Name: "audit-log-on-failure", Kind: Text, Group: Own, Default: "continue",
 		Choices: []string{"continue", "reject"},
 		Help: "What to do while the audit log cannot be written: continue serving and record " +
-			"a gap once the buffer is full, or reject the requests that would be recorded"},
-	{Name: "snapshot-send-rate", Kind: Uint, Group: Own, Default: "0",
+			"a gap once the buffer is full, or reject the requests that would be recorded",
+		Embeddable: true,
+	},
+	{
+		Name: "snapshot-send-rate", Kind: Uint, Group: Own, Default: "0",
 		Help: "Total bandwidth for sending snapshots to lagging members, in bytes per second, at " +
 			"least 65536 (0: automatic; at least 8 MiB/s, and as much more as does not " +
-			"raise the latency of client requests)"},
-	{Name: "autopilot", Kind: Bool, Group: Own, Default: "false", Common: true,
+			"raise the latency of client requests)",
+		Embeddable: true, Uniform: true,
+		field: func(c *node.Config) any { return &c.Server.SnapshotSendRate },
+	},
+	{
+		Name: "autopilot", Kind: Bool, Group: Own, Default: "false", Common: true,
 		Help: "Replace members that have lost their data, derive the quota from the members' " +
 			"disks and memory, compact the history near the quota, and clear the NOSPACE alarm; " +
-			"set it on all members"},
-	{Name: "autopilot-if-new", Kind: Bool, Group: Own, Default: "false",
+			"set it on all members",
+		Embeddable: true,
+		field:      func(c *node.Config) any { return &c.Server.Autopilot },
+	},
+	{
+		Name: "autopilot-if-new", Kind: Bool, Group: Own, Default: "false",
 		NoEtcdVariable: true,
 		Help: "Unless --autopilot is set, turn it on only in a new cluster or in one that has " +
-			"run with it"},
-	{Name: "autopilot-marker", Group: Own,
+			"run with it",
+		Embeddable: true,
+	},
+	{
+		Name: "autopilot-marker", Group: Own,
 		NoEtcdVariable: true,
 		Help: "File outside the data volume that a member with --autopilot creates once it has " +
-			"data; while it exists, the member never bootstraps a new cluster"},
-	{Name: "autopilot-replace-interval", Kind: Duration, Group: Own, Default: "5s",
+			"data; while it exists, the member never bootstraps a new cluster",
+		Embeddable: true,
+		field:      func(c *node.Config) any { return &c.Marker },
+	},
+	{
+		Name: "autopilot-replace-interval", Kind: Duration, Group: Own, Default: "5s",
 		Help: "Minimum time between two replacements by --autopilot; it doubles for a member " +
-			"that is replaced more than three times in a row"},
-	{Name: "autopilot-rebuild-after", Kind: Duration, Group: Own, Default: "0s",
+			"that is replaced more than three times in a row",
+		Embeddable: true,
+		field:      func(c *node.Config) any { return &c.Server.ReplaceInterval },
+	},
+	{
+		Name: "autopilot-rebuild-after", Kind: Duration, Group: Own, Default: "0s",
 		NoEtcdVariable: true,
 		Help: "With --autopilot, rebuild the copies of logical clusters on other machines once " +
-			"their machine has been down for this long; at least 10s (0s: only after its removal)"},
-	{Name: "remove-dead-after", Kind: Duration, Group: Own, Default: "0s",
+			"their machine has been down for this long; at least 10s (0s: only after its removal)",
+		Embeddable: true,
+		field:      func(c *node.Config) any { return &c.RebuildAfter },
+	},
+	{
+		Name: "remove-dead-after", Kind: Duration, Group: Own, Default: "0s",
 		Help: "Automatically remove a voting member that has been unreachable from the leader " +
 			"for this long, provided that all other members are reachable; at least 10s (0s: " +
-			"disabled)"},
+			"disabled)",
+		Embeddable: true, Uniform: true,
+		field: func(c *node.Config) any { return &c.Server.RemoveDeadAfter },
+	},
 	{
 		Name: "remove-dead-floor", Kind: Uint, Group: Own, Default: "3",
-		Help: "Minimum number of voting members that --remove-dead-after leaves in the cluster",
+		Help: "Minimum number of voting members that --remove-dead-after leaves in the " +
+			"cluster",
+		Embeddable: true, Uniform: true,
+		field: func(c *node.Config) any { return &c.Server.RemoveDeadFloor },
 	},
 	{Name: "transport", Group: Own, Default: "native", Choices: []string{"native", "grpc-go"},
 		Help:     "gRPC server implementation for clients, selectable in older versions",
 		NoEffect: "Kvorum always uses its own gRPC server"},
-	{Name: "watch-early-progress", Kind: Bool, Group: Own, Default: "true", NoEtcdVariable: true,
+	{
+		Name: "watch-early-progress", Kind: Bool, Group: Own, Default: "true", NoEtcdVariable: true,
 		Help: "After a watch stream requests progress, briefly notify its watchers that set " +
 			"progress_notify and prev_kv of each new revision; this speeds up Kubernetes' " +
-			"consistent reads"},
-	{Name: "strict-health", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
+			"consistent reads",
+		Embeddable: true,
+	},
+	{
+		Name: "strict-health", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
 		Help: "Answer etcd's gRPC clients as installers expect: a learner rejects linearizable " +
 			"ranges, and Status fails until the member has joined and omits exhausted limits " +
-			"and --force-new-cluster from its errors"},
+			"and --force-new-cluster from its errors",
+		field: func(c *node.Config) any { return &c.GRPC.StrictHealth },
+	},
 	{Name: "kernel-tuning", Kind: Bool, Group: Own, Default: "true", NoEtcdVariable: true,
 		Help: "On Linux, save CPU time with a timer slack of 1 ms"},
 	{Name: "stop-with-stdin", Kind: Bool, Group: Own, Default: "false", Common: true,

@@ -11,33 +11,16 @@ import (
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
-// addTLS reads the client and peer TLS flags.
+// addTLS reads the TLS flags that apply to both the client and the peer URLs, or that are inverted.
 func (s *builder) addTLS() {
 	f := s.flags
-	both := tlsconfig.Options{
-		CipherSuites: f.List("cipher-suites"), MinVersion: f.Text("tls-min-version"),
-		MaxVersion: f.Text("tls-max-version"),
+	for _, t := range []*node.TLS{&s.ClientTLS, &s.PeerTLS} {
+		t.Options.CipherSuites = f.List("cipher-suites")
+		t.Options.MinVersion = f.Text("tls-min-version")
+		t.Options.MaxVersion = f.Text("tls-max-version")
+		t.ValidYears = f.Int("self-signed-cert-validity")
 	}
-	clients, peers := both, both
-	clients.CertFile, clients.KeyFile = f.Text("cert-file"), f.Text("key-file")
-	clients.TrustedCAFile, clients.ClientCertAuth = f.Text("trusted-ca-file"),
-		f.Bool("client-cert-auth")
-	clients.CRLFile = f.Text("client-crl-file")
-	clients.AllowedCNs, clients.AllowedHostnames = f.List("client-cert-allowed-cn"),
-		f.List("client-cert-allowed-hostname")
-	peers.CertFile, peers.KeyFile = f.Text("peer-cert-file"), f.Text("peer-key-file")
-	peers.ClientCertFile, peers.ClientKeyFile = f.Text("peer-client-cert-file"),
-		f.Text("peer-client-key-file")
-	peers.TrustedCAFile, peers.ClientCertAuth = f.Text("peer-trusted-ca-file"),
-		f.Bool("peer-client-cert-auth")
-	peers.CRLFile = f.Text("peer-crl-file")
-	peers.AllowedCNs, peers.AllowedHostnames = f.List("peer-cert-allowed-cn"),
-		f.List("peer-cert-allowed-hostname")
-	peers.CheckAddress = !f.Bool("peer-skip-client-san-verification")
-	s.SharedCRLFile = f.Text("shared-crl-file")
-	years := f.Int("self-signed-cert-validity")
-	s.ClientTLS = node.TLS{Options: clients, Auto: f.Bool("auto-tls"), ValidYears: years}
-	s.PeerTLS = node.TLS{Options: peers, Auto: f.Bool("peer-auto-tls"), ValidYears: years}
+	s.PeerTLS.Options.CheckAddress = !f.Bool("peer-skip-client-san-verification")
 }
 
 // checkTLS validates the TLS options, and checks that every TLS listen URL has a certificate.

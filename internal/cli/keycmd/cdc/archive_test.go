@@ -62,8 +62,8 @@ func startEncrypted(t *testing.T, dir, location, keyFile string) (c *cluster, st
 	}
 	log := baseWritten{slog.DiscardHandler, make(chan struct{}, 10)}
 	config := server.Config{
-		Name: server.DefaultName, DataDir: dir, TickInterval: 10 * time.Millisecond,
-		Tuning: server.Tuning{ArchiveTryInterval: -1},
+		Name: server.DefaultName, DataDir: dir,
+		Tuning: server.Tuning{TickInterval: 10 * time.Millisecond, ArchiveTryInterval: -1},
 	}
 	if location != "" {
 		to, err := archiveat.Open(location, keyFile, false)
