@@ -9,7 +9,20 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/server/access"
 	"github.com/kvorum/kvorum/internal/server/lessor"
+)
+
+// keepAliveState is the stage that a keep-alive has reached.
+type keepAliveState uint8
+
+const (
+	// keepAliveBlocked means that the renewal needs Resume, because it may wait.
+	keepAliveBlocked keepAliveState = iota
+	// keepAliveRenewing means that the lessor has begun the renewal.
+	keepAliveRenewing
+	// keepAliveEnded means that the response or the error is final.
+	keepAliveEnded
 )
 
 // pendingKeepAlive is a keep-alive in flight.
@@ -17,10 +30,10 @@ type pendingKeepAlive struct {
 	pipeline *Pipeline
 	who      auth.Caller
 	resp     *pb.LeaseKeepAliveResponse
-	renewing lessor.PendingRenewal
-	// err is the result, or ErrSlow. ended is set once Resume has produced the result.
-	err   error
-	ended bool
+
+	state    keepAliveState
+	renewing lessor.PendingRenewal // valid in keepAliveRenewing
+	err      error                 // valid in keepAliveEnded
 }
 
 // start implements operation. It takes the header first, so that the response never has a revision
@@ -28,20 +41,28 @@ type pendingKeepAlive struct {
 func (k *pendingKeepAlive) start() {
 	p, id := k.pipeline, k.resp.ID
 	k.resp.Header = p.local.FillHeader(nil)
-	_, k.err = p.auth.AllowNow(k.who, p.auth.MayRenew(id))
-	if k.err != nil && p.auth.Unguarded().Basic {
-		k.err = nil
+	_, err := p.auth.AllowNow(k.who, p.auth.MayRenew(id))
+	switch {
+	case err == nil, p.auth.Unguarded().Basic:
+		k.beginRenewal()
+	case errors.Is(err, access.ErrSlow):
+		k.state = keepAliveBlocked // the credentials take time to check
+	default:
+		k.state, k.err = keepAliveEnded, err
 	}
-	if k.err == nil {
-		if k.renewing = p.cfg.Lessor.Begin(lease.ID(id)); k.renewing.Done() == nil {
-			k.err = ErrSlow
-		}
+}
+
+func (k *pendingKeepAlive) beginRenewal() {
+	k.renewing = k.pipeline.cfg.Lessor.Begin(lease.ID(k.resp.ID))
+	k.state = keepAliveRenewing
+	if k.renewing.Done() == nil {
+		k.state = keepAliveBlocked // the lessor cannot renew the lease without waiting
 	}
 }
 
 // Done implements Pending.
 func (k *pendingKeepAlive) Done() <-chan struct{} {
-	if k.err != nil || k.ended {
+	if k.state != keepAliveRenewing {
 		return closed
 	}
 	return k.renewing.Done()
@@ -49,30 +70,46 @@ func (k *pendingKeepAlive) Done() <-chan struct{} {
 
 // Finish implements Pending.
 func (k *pendingKeepAlive) Finish(cause error) (proto.Message, error) {
-	if !k.ended && k.err == nil {
-		var ok bool
-		if k.resp.TTL, ok = k.renewing.End(cause); !ok {
-			k.err = ErrSlow
-		}
+	if k.state == keepAliveRenewing {
+		k.endRenewal(cause)
 	}
 	switch {
-	case errors.Is(k.err, ErrSlow) && cause != nil:
+	case k.state == keepAliveBlocked && cause != nil:
 		return nil, cause
+	case k.state == keepAliveBlocked:
+		return nil, ErrSlow
 	case k.err != nil:
 		return nil, k.err
 	}
 	return k.resp, nil
 }
 
-// Resume implements Pending. It renews the lease on the slow path, which can wait for a
-// credential check, a checkpoint or a new leader.
+func (k *pendingKeepAlive) endRenewal(cause error) {
+	ttl, ok := k.renewing.End(cause)
+	if !ok {
+		k.state = keepAliveBlocked // unlike a write, a renewal is always safe to repeat
+		return
+	}
+	k.state, k.resp.TTL = keepAliveEnded, ttl
+}
+
+// Resume implements Pending.
 func (k *pendingKeepAlive) Resume(ctx context.Context) {
-	k.ended = true
-	a := k.pipeline.auth
-	if k.err = nil; !k.pipeline.auth.Unguarded().Basic {
-		_, k.err = a.AllowCaller(ctx, k.who, a.MayRenew(k.resp.ID))
+	if k.state != keepAliveBlocked {
+		return
 	}
-	if k.err == nil {
-		k.resp.TTL, k.err = k.pipeline.cfg.Lessor.Renew(ctx, lease.ID(k.resp.ID))
+	k.resp.TTL, k.err = k.renewBlocking(ctx)
+	k.state = keepAliveEnded
+}
+
+// renewBlocking renews the lease on the slow path, which can wait for a credential check, a
+// checkpoint or a new leader.
+func (k *pendingKeepAlive) renewBlocking(ctx context.Context) (ttl int64, err error) {
+	p, id := k.pipeline, k.resp.ID
+	if !p.auth.Unguarded().Basic {
+		if _, err := p.auth.AllowCaller(ctx, k.who, p.auth.MayRenew(id)); err != nil {
+			return 0, err
+		}
 	}
+	return p.cfg.Lessor.Renew(ctx, lease.ID(id))
 }

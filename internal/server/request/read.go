@@ -48,7 +48,8 @@ func (r *pendingRead) start() {
 	}
 	if r.err == nil && !r.serializable {
 		r.began = time.Now()
-		if r.reading, r.err = p.local.BeginRead(); r.err != nil {
+		r.reading, r.err = p.local.BeginRead()
+		if r.err != nil {
 			r.err = r.endWait(r.err)
 		}
 	}
@@ -102,7 +103,8 @@ func (r *pendingRead) Finish(cause error) (proto.Message, error) {
 
 // endWait records the result of the quorum wait, and returns it if it is final.
 func (r *pendingRead) endWait(err error) error {
-	if r.interrupted = err != nil && errors.Is(err, engine.ErrReplaced); r.interrupted {
+	r.interrupted = err != nil && errors.Is(err, engine.ErrReplaced)
+	if r.interrupted {
 		return nil
 	}
 	r.pipeline.local.CountRead(r.began, err)

@@ -22,16 +22,28 @@ type operation interface {
 	start()
 }
 
+// admissionState is how far a request has come in admission control.
+type admissionState uint8
+
+const (
+	// admissionWaiting means that Resume has to wait for the request's admission.
+	admissionWaiting admissionState = iota
+	// admissionGranted means that the operation has started.
+	admissionGranted
+	// admissionRejected means that the operation never starts.
+	admissionRejected
+)
+
 // tracked is a client's request. It starts its operation once it is admitted, and reports the
 // result to the admission controller, the traffic history and the audit log.
 type tracked struct {
 	admission.Ticket
 	pipeline *Pipeline
 	op       operation
-	// err is ErrSlow while the request waits for admission, or the reason why it was rejected. It
-	// is nil once the operation has started.
-	err      error
-	finished bool
+
+	err      error // the reason for admissionRejected
+	state    admissionState
+	reported bool // set once report has been called
 }
 
 // trackWrite, trackRead and trackKeepAlive allocate the operation together with its tracked.
@@ -69,12 +81,21 @@ func (t *tracked) begin(
 	p *Pipeline, op operation, who *auth.Caller, req proto.Message, kind admission.Kind,
 ) *tracked {
 	t.pipeline, t.op = p, op
-	if t.err = t.admit(who, req, kind); t.err == nil {
-		op.start()
-	} else if errors.Is(t.err, admission.ErrWait) {
-		t.err = ErrSlow
-	}
+	t.advance(t.admit(who, req, kind))
 	return t
+}
+
+// advance records a result of the admission controller, and starts an admitted operation.
+func (t *tracked) advance(err error) {
+	switch {
+	case err == nil:
+		t.state = admissionGranted
+		t.op.start()
+	case errors.Is(err, admission.ErrWait):
+		t.state = admissionWaiting
+	default:
+		t.state, t.err = admissionRejected, err
+	}
 }
 
 func (t *tracked) admit(who *auth.Caller, req proto.Message, kind admission.Kind) error {
@@ -106,7 +127,7 @@ func (sc Scan) End() { sc.tracked.Ticket.Done(admission.Outcome{At: time.Now()})
 
 // Done implements Pending.
 func (t *tracked) Done() <-chan struct{} {
-	if t.err != nil {
+	if t.state != admissionGranted {
 		return closed
 	}
 	return t.op.Done()
@@ -114,14 +135,22 @@ func (t *tracked) Done() <-chan struct{} {
 
 // Finish implements Pending.
 func (t *tracked) Finish(cause error) (resp proto.Message, err error) {
-	switch err = t.err; {
-	case err == nil:
-		resp, err = t.op.Finish(cause)
-	case cause != nil && errors.Is(err, ErrSlow):
+	switch t.state {
+	case admissionWaiting:
+		if cause == nil {
+			return nil, ErrSlow
+		}
 		err = cause
+	case admissionGranted:
+		resp, err = t.op.Finish(cause)
+		if errors.Is(err, ErrSlow) {
+			return nil, err // the operation has no result yet
+		}
+	case admissionRejected:
+		err = t.err
 	}
-	if !t.finished && (err == nil || !errors.Is(err, ErrSlow)) {
-		t.finished = true
+	if !t.reported {
+		t.reported = true
 		t.report(resp, err)
 	}
 	return resp, err
@@ -129,12 +158,13 @@ func (t *tracked) Finish(cause error) (resp proto.Message, err error) {
 
 // Resume implements Pending.
 func (t *tracked) Resume(ctx context.Context) {
-	if t.err == nil {
+	switch t.state {
+	case admissionWaiting:
+		t.advance(t.Wait(ctx))
+	case admissionGranted:
 		t.op.Resume(ctx)
-		return
-	}
-	if t.err = t.Wait(ctx); t.err == nil {
-		t.op.start()
+	case admissionRejected:
+		// Another wait could admit a request whose client has received the rejection.
 	}
 }
 
