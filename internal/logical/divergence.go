@@ -7,6 +7,12 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
+// This file classifies how a machine's entry of a cluster differs from the catalog's. merge.go
+// decides what follows from that. It does no I/O.
+//
+// A version only counts changes, so it cannot show whether one entry has evolved from another. Each
+// operator's decision therefore adds a random ID to Entry.Ancestry, as a commit does to a Git log.
+
 // maxAbandoned limits Entry.Abandoned, and maxAncestry Entry.Ancestry.
 const maxAbandoned, maxAncestry = 8, 32
 

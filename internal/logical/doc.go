@@ -10,6 +10,10 @@
 //	    |                                  ^
 //	    +----------------------------------+
 //
+// The holders of a cluster are the machines that may have its data: those that the entry lists, and
+// during a move the former ones. A deleted cluster is kept until it is purged, unless an operator
+// gives up its data.
+//
 // # Decisions
 //
 // The decisions are functions without I/O. The parts observe their inputs, and execute the results.

@@ -42,12 +42,20 @@ func lacksCopies(e *Entry, machines []*machineStatus) bool {
 	return slices.ContainsFunc(machines, func(s *machineStatus) bool { return s.lacksCopy(e) })
 }
 
+// electorate is the set of machines whose copies mayElect counts.
+type electorate int
+
+const (
+	runningMachines electorate = iota
+	anyMachines                // also those that are down, which may return with a copy
+)
+
 // mayElect reports whether the machines have enough copies of a deleted cluster for a quorum.
-// withDown also counts the machines that are down.
-func (o *observation) mayElect(e *Entry, withDown bool) bool {
+func (o *observation) mayElect(e *Entry, counted electorate) bool {
 	copies, voters := 0, len(e.Machines)
 	for _, s := range o.machines {
-		if e.isHeldBy(s.name) && (s.Clusters[e.ID].HasCopy || s.slow || withDown && s.err != nil) {
+		mayHaveCopy := s.slow || (counted == anyMachines && s.err != nil)
+		if e.isHeldBy(s.name) && (s.Clusters[e.ID].HasCopy || mayHaveCopy) {
 			copies++
 		}
 	}
@@ -64,7 +72,7 @@ func (o *observation) maintains(e *Entry) bool { return e.isKept() && o.upgraded
 // move waits for a machine, because only a leader can report which copies count. lost is
 // moveCauses.lost.
 func (o *observation) needsCopying(e *Entry, lost ...string) bool {
-	if !o.maintains(e) || !o.mayElect(e, false) {
+	if !o.maintains(e) || !o.mayElect(e, runningMachines) {
 		return false
 	}
 	from := slices.Concat(lost, o.draining(), slices.Collect(maps.Keys(o.successors)))
@@ -75,7 +83,7 @@ func (o *observation) needsCopying(e *Entry, lost ...string) bool {
 // canVacate reports whether a deleted cluster has data on one of the machines in from, and could be
 // moved off them if its database had the given size.
 func (o *observation) canVacate(e *Entry, sizeBytes int64, from []string) bool {
-	if !o.maintains(e) || !e.isHeldBy(from...) || !o.mayElect(e, false) {
+	if !o.maintains(e) || !e.isHeldBy(from...) || !o.mayElect(e, runningMachines) {
 		return false
 	}
 	p := newPlanner(o.view, o.machines, e, sizeBytes)
@@ -100,7 +108,8 @@ func (o *observation) startCopying(e *Entry, lost ...string) (next *Entry, why s
 	if !o.needsCopying(e, lost...) || !o.mayStartCopying(o.now) {
 		return nil, ""
 	}
-	if next = new(*e); e.MovingFrom == nil {
+	next = new(*e)
+	if e.MovingFrom == nil {
 		next = e.movedTo(e.Machines)
 	}
 	next.CopyingSince = o.now.UTC()
@@ -145,7 +154,7 @@ func (o *observation) keptFacts(e *Entry) health.Store {
 		case s.slow:
 			member = health.Unknown(s.name)
 		case !s.lacksCopy(e) && !unverified:
-		case !o.mayElect(e, true):
+		case !o.mayElect(e, anyMachines):
 			member = health.Absent(s.name, health.DeletedCopyMissing,
 				"too few intact copies remain to rebuild it")
 		case c.isFailing():

@@ -12,6 +12,14 @@ import (
 // This file decides whether a cluster can do without a machine that the root is about to remove.
 // It does no I/O. A deleted cluster counts for as long as it is kept, because an undelete needs a
 // quorum of its copies.
+//
+// For each cluster, guard.go combines the functions in this order:
+//
+//  1. If canSpare proves that the cluster does not need the machine, the next two are skipped.
+//  2. A running machine must pass vetoOnRunning. A stopped one stays if mayNeedData holds.
+//  3. vetoOfKept protects the undelete of a deleted cluster.
+//
+// A machine that is replaced under the same name needs only vetoOnReplacement.
 
 // veto is a cluster's reason to keep a machine in the root.
 type veto string
@@ -49,8 +57,10 @@ func (o *observation) mayNeedData(e *Entry, machine string) bool {
 	return e.Active() && !hasLeader(e, o.machines) && e.isHeldBy(machine)
 }
 
-// vetoOfKept decides whether a deleted cluster could still be undeleted without a machine.
+// vetoOfKept decides whether a deleted cluster could still be undeleted without a machine. It
+// applies only if canSpare has found no proof, so it has to assume the worst about a move.
 func (o *observation) vetoOfKept(e *Entry, machine string) veto {
+	// The cluster's machines that are still in the root once this one has left.
 	remaining := len(e.Machines) - len(unlisted(e.Machines, o.machines)) - 1
 	switch {
 	case !e.isKept() || !e.isHeldBy(machine):
@@ -126,7 +136,7 @@ func (o *observation) staysEmpty(e *Entry, machine string) bool {
 		}
 		confirmed = true
 	}
-	canCopy := hasLeader(e, o.machines) || o.mayElect(e, true)
+	canCopy := hasLeader(e, o.machines) || o.mayElect(e, anyMachines)
 	mayReceive := canCopy && slices.Contains(e.Machines, machine)
 	return confirmed && !mayReceive
 }
@@ -250,15 +260,15 @@ func (o *observation) vetoOfKeptOnReplacement(e *Entry, leaving store.Member, ho
 		return noVeto
 	case how == canceled:
 		// Only a quorum that exists with the new machine can be lost by the cancellation.
-		hasQuorum := o.maintains(e) && o.mayElect(e, true)
+		hasQuorum := o.maintains(e) && o.mayElect(e, anyMachines)
 		runsOnIt := e.isCopying() && needsMachine(e, o.machines, leaving.ID)
-		if hasQuorum && (runsOnIt || !others.mayElect(e, true)) {
+		if hasQuorum && (runsOnIt || !others.mayElect(e, anyMachines)) {
 			return needsNewMachine
 		}
 		return noVeto
 	case o.canSpare(e, leaving.Name):
 		return noVeto
-	case o.maintains(e) && o.mayElect(e, false):
+	case o.maintains(e) && o.mayElect(e, runningMachines):
 		// The janitor can copy the data to the new machine.
 		return stillCopying
 	}

@@ -9,7 +9,8 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// This file has the decisions of a runner. It does no I/O, and does not read the clock.
+// This file decides whether a machine starts, stops or erases its member of a cluster. steer.go has
+// the steps of a running member. Neither does I/O, or reads the clock.
 //
 // A move adds first and removes last. The new machine joins as a learner, and the leader promotes
 // it. Once all listed machines have a voter, each other member sends its clients away and removes

@@ -7,6 +7,9 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/restore"
 )
 
+// This file decides which of two sources has the newer data, and what a copy is worth beside the
+// other sources.
+
 // compare orders two sources from older to newer data.
 func compare(a, b *Source) int {
 	gap := a.Revision - b.Revision
@@ -89,24 +92,25 @@ const (
 // judgeOldCopy compares an old copy that has data with the sources so far, which include the copies
 // that were set aside after it. An operator may have set it aside to be rid of its writes, so it is
 // eligible only if it provably continues all of those sources.
-func (s *Survey) judgeOldCopy(old *Source) standing {
+func (s *Survey) judgeOldCopy(kept *Source) standing {
 	diverges := func(other *Source) bool {
 		if !other.hasData() || other.State == Restorable || other.State == PassedOver {
 			return false // the archive has no history to compare
 		}
 		// A restore that has not started yet has no history, and must not be undone.
-		return old.history == nil || other.history == nil || old.history.Conflicts(*other.history)
+		incomparable := kept.history == nil || other.history == nil
+		return incomparable || kept.history.Conflicts(*other.history)
 	}
 	outdates := func(other *Source) bool {
-		return other.State != PassedOver && other.isAheadOf(old)
+		return other.State != PassedOver && other.isAheadOf(kept)
 	}
 	switch {
-	case old.old.unrelated:
+	case kept.old.unrelated:
 		return unrelatedCopy
-	case old.old.replaced:
+	case kept.old.replaced:
 		// The side that lost a conflict can have the longer log.
 		return replacedCopy
-	case old.mark != nil && !old.needsSalvage():
+	case kept.mark != nil && !kept.needsSalvage():
 		// As for a member's own directory. An old alarm must not hold up a recovery, though.
 		return excludedCopy
 	case slices.ContainsFunc(s.Sources, outdates):

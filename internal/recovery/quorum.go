@@ -124,7 +124,7 @@ func (w *Witness) elects(voters []*Source) bool {
 	// An engaged witness has acknowledged entries together with one member, and does not know how
 	// many. It votes only if that member takes part, or for a log from a later term.
 	engagerTakesPart := slices.ContainsFunc(voters, func(s *Source) bool {
-		return w.isEngagedBy(s) && !w.isOldCopy(s)
+		return w.isEngagedBy(s) && !w.postdates(s)
 	})
 	return slices.ContainsFunc(voters, func(s *Source) bool {
 		hasItsEntries := !w.record.Engaged || engagerTakesPart || s.Term > uint64(w.record.Term)
@@ -134,9 +134,9 @@ func (w *Witness) elects(voters []*Source) bool {
 
 func (w *Witness) isEngagedBy(s *Source) bool { return s.ID == w.record.Member.String() }
 
-// isOldCopy reports whether s is a directory from before its member engaged the witness. Only a
+// postdates reports whether s is a directory from before its member engaged the witness. Only a
 // stopped, local directory shows its number of starts.
-func (w *Witness) isOldCopy(s *Source) bool {
+func (w *Witness) postdates(s *Source) bool {
 	return !s.remote && s.State != Running && s.starts < raftlog.Starts(w.record.Boot)
 }
 

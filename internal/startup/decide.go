@@ -8,8 +8,8 @@ import (
 	"github.com/kvorum/kvorum/internal/server/autopilot"
 )
 
-// This file has the decision, and reasons.go the words for its results. In each switch, the first
-// matching case applies.
+// This file has the decision. facts.go and disk.go define its inputs, and reasons.go has the words
+// for its results. In each switch, the first matching case applies.
 
 const (
 	// PollWindow is how long a member listens for autopilot's polls before it concludes that no
