@@ -93,7 +93,8 @@ func checkReservations(e, next *Entry, machines []*machineStatus) error {
 
 // reserve accounts for a future member whose database has the given size.
 func (s *machineStatus) reserve(sizeBytes int64) {
-	if s.GrowthBytes += memberMemoryBytes; s.Capacity != nil {
+	s.GrowthBytes += memberMemoryBytes
+	if s.Capacity != nil {
 		deduct(s.Capacity.DiskBytes, memberDiskBytes+sizeBytes)
 	}
 }

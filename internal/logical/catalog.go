@@ -207,7 +207,8 @@ func encode(v any) string {
 func (c *catalog) change(ctx context.Context, edit func(*view) (*Entry, error)) (*Entry, error) {
 	var e *Entry
 	err := c.changeRecord(ctx, func(v *view) (_ uint64, _ any, err error) {
-		if e, err = edit(v); e == nil || err != nil {
+		e, err = edit(v)
+		if e == nil || err != nil {
 			return 0, nil, err
 		}
 		if d, ahead := c.divergenceOf(e.ID); ahead && !d.isFastForward() {
@@ -215,7 +216,8 @@ func (c *catalog) change(ctx context.Context, edit func(*view) (*Entry, error)) 
 				"root: retry, or send the request to another machine", e.Name)
 		}
 		old, root := cmp.Or(v.entries[e.ID], new(Entry)), c.roster.root().Local
-		if e.Version = old.Version + 1; root.FeatureLevel() >= machinesLevel {
+		e.Version = old.Version + 1
+		if root.FeatureLevel() >= machinesLevel {
 			e.recordDecision(old, fmt.Sprintf("%x/%s", root.ClusterID(),
 				root.MemberTable().Lineage))
 		}

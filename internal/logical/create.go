@@ -207,7 +207,8 @@ func (c *creation) place(ctx context.Context, v *view) (*Entry, error) {
 	if n := len(root.Local.Members()); n == 1 || n == 2 && root.Witness.Exists() {
 		replicas = n
 	}
-	if e.Machines, e.Placed = c.req.Machines, len(c.req.Machines) == 0; e.Placed {
+	e.Machines, e.Placed = c.req.Machines, len(c.req.Machines) == 0
+	if e.Placed {
 		e.Machines, err = p.choose(nil, cmp.Or(int(c.req.Replicas), replicas))
 	} else {
 		err = p.check(e.Machines, nil)
@@ -249,7 +250,8 @@ func (c *creation) reservePort(ctx context.Context, v *view, e *Entry) ([]*machi
 	automatic := e.Port == 0
 	for try := 1; ; try++ {
 		if automatic {
-			if e.Port = v.unusedPort(max(e.Port+1, FirstPort)); e.Port == 0 {
+			e.Port = v.unusedPort(max(e.Port+1, FirstPort))
+			if e.Port == 0 {
 				return nil, rejected("all ports from %d on have been used: specify one", FirstPort)
 			}
 		}

@@ -71,7 +71,8 @@ func (s *service) Undelete(
 		if err == nil {
 			return s.catalog.observe(ctx, statusQuery{Cluster: e.ID}).undeletion(e)
 		}
-		if e, _ = v.find(req.Name, creating, active); e != nil {
+		e, _ = v.find(req.Name, creating, active)
+		if e != nil {
 			return nil, rejected("logical cluster %s is not deleted", e.Name)
 		}
 		return nil, err

@@ -162,7 +162,8 @@ func (g *gate) consult(
 	peerURL string, query catalogQuery,
 ) (revisions map[uint64]uint64, responds bool) {
 	versions := query(peerURL, forwardHeader{Dismissals: true, Sole: !g.cfg.LeftBehind})
-	if responds = versions != nil; responds && g.cfg.LeftBehind {
+	responds = versions != nil
+	if responds && g.cfg.LeftBehind {
 		own, _ := datadir.ReadIdentity(g.files.fs, g.cfg.Root.DataDir) // no peer confirms ID 0
 		revisions = query(peerURL, forwardHeader{LeftBehind: own.Member})
 	}

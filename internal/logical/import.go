@@ -137,7 +137,8 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 	var latest int64
 	var endUnknown bool
 	if from.Revision == 0 && from.UnixNanos == 0 {
-		if endUnknown = source.EndUnknown; source.live() {
+		endUnknown = source.EndUnknown
+		if source.live() {
 			_, led := c.roster.await(ctx, source, spreadTimeout, hasLeader)
 			endUnknown = !led
 		}
@@ -200,7 +201,8 @@ func (c *creation) importSnapshot(ctx context.Context, cfg server.Config, path s
 	if err != nil {
 		return err
 	}
-	if result.Source = "the snapshot"; req.BumpRevision == 0 {
+	result.Source = "the snapshot"
+	if req.BumpRevision == 0 {
 		c.plan.Losses = append(c.plan.Losses, "The revisions of later writes are issued again, "+
 			"unless you pass --bump-revision.")
 	}
@@ -237,7 +239,8 @@ func (c *creation) receive(fs vfs.FS, path string) (err error) {
 		if err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
-		if left -= int64(len(part.GetSnapshot())); err != nil || left < 0 {
+		left -= int64(len(part.GetSnapshot()))
+		if err != nil || left < 0 {
 			return invalid("the snapshot does not have the announced size of %d bytes",
 				c.req.SnapshotBytes)
 		}
@@ -277,7 +280,8 @@ func (c *creation) inherit(ctx context.Context) error {
 	}
 	req.Settings, from.Cluster = old.settings(), source.hexID()
 	if req.Replicas == 0 && len(req.Machines) == 0 {
-		if req.Replicas = uint32(len(old.Machines)); !old.Placed {
+		req.Replicas = uint32(len(old.Machines))
+		if !old.Placed {
 			req.Machines = old.Machines
 		}
 	}

@@ -82,7 +82,8 @@ func (o *observation) step(e *Entry, c *moveCauses) (next *Entry, why string, st
 		next, why = o.startCopying(e, c.lost...)
 		return next, why, nil
 	}
-	if next, why, stuck = c.plan(o.view, e, o.machines); next != nil {
+	next, why, stuck = c.plan(o.view, e, o.machines)
+	if next != nil {
 		return next, "moving a logical cluster, because " + why, nil
 	}
 	if e.MovingFrom != nil && hasMoved(e, o.machines) && (e.live() || !lacksCopies(e, o.machines)) {
@@ -221,7 +222,8 @@ func (c *moveCauses) plan(
 			return nil, "", fmt.Errorf("%s, but logical cluster %s cannot be moved: %s", why,
 				e.Name, message(err))
 		}
-		if next = e.movedTo(to); lost {
+		next = e.movedTo(to)
+		if lost {
 			next.Lost = append([]string{name}, e.Lost[:min(len(e.Lost), MaxReplicas)]...)
 		}
 		return next, why, nil

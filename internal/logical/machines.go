@@ -31,7 +31,8 @@ func (r machineRecords) next(
 ) machineRecords {
 	known, next := make(machineRecords), make(machineRecords)
 	for name, id := range r {
-		if known[name] = id; slices.Contains(removed, id) {
+		known[name] = id
+		if slices.Contains(removed, id) {
 			known[name] = removedMachine
 		}
 	}

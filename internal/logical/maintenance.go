@@ -149,7 +149,8 @@ func (h *hosted) perform(task maintenance, result *maintenanceResult) (err error
 		task.Task != clearNoSpace {
 		return err
 	}
-	switch result.Revision = in.Revision(); task.Task {
+	result.Revision = in.Revision()
+	switch task.Task {
 	case gatherMetrics:
 		result.Metrics, err = in.node.Metrics()
 	case compactHistory:

@@ -127,7 +127,8 @@ func (p *planner) deferDown(e *Entry) error {
 			e.Awaited = append(e.Awaited, name)
 		}
 	}
-	if e.Machines = without(e.Machines, e.Awaited...); len(e.Machines) == 0 {
+	e.Machines = without(e.Machines, e.Awaited...)
+	if len(e.Machines) == 0 {
 		return rejected("machine %s %s: choose another one", e.Awaited[0], notResponding)
 	}
 	return nil

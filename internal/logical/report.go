@@ -126,7 +126,8 @@ func (h *hosted) serveStatus(q statusQuery) any {
 	s := machineStatus{Zone: h.cfg.Zone, Now: time.Now(), Clusters: map[uint64]clusterStatus{}}
 	s.Archives, s.ForbidsOpen = h.cfg.Root.Archive != nil, h.cfg.ForbidOpenClusters
 	s.Leaving, s.ReservedQuota = h.roster.isLeaving(h.name), h.reservedQuota()
-	if s.Drains = h.catalog.view().ownDrains; q.Capacity {
+	s.Drains = h.catalog.view().ownDrains
+	if q.Capacity {
 		s.Capacity, s.GrowthBytes = h.capacity()
 	}
 	if q.Port != 0 {
@@ -180,7 +181,8 @@ func (h *hosted) addFacts(clusters map[uint64]clusterStatus, q statusQuery) {
 			continue
 		}
 		s.Facts = new(health.Member)
-		if clusters[id] = s; q.BeforeStop {
+		clusters[id] = s
+		if q.BeforeStop {
 			wait.Go(func() { *s.Facts = in.server.Monitor.Inspector.TestBeforeStop(h.ctx) })
 		} else if q.SelfTest {
 			wait.Go(func() { *s.Facts = in.server.Monitor.Inspector.SelfTest(h.ctx) })
@@ -243,7 +245,8 @@ func (r *runner) status() clusterStatus {
 		if leads {
 			s.ConfigIndex = uint64(table.ConfigIndex)
 			for _, row := range table.Rows {
-				if s.Members = append(s.Members, row.ID); in.reachable(row.ID) {
+				s.Members = append(s.Members, row.ID)
+				if in.reachable(row.ID) {
 					s.Reachable = append(s.Reachable, row.Name)
 				}
 			}

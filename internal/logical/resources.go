@@ -97,7 +97,8 @@ func (r *resources) memberConfig(e *Entry, dir string) server.Config {
 // limitLog keeps the Raft log small in relation to the quota. A snapshot of a small database
 // serves a lagging member as well as a long log.
 func limitLog(l *replica.Limits, quotaBytes int64) {
-	if l.SegmentBytes = segmentBytes; quotaBytes > 0 {
+	l.SegmentBytes = segmentBytes
+	if quotaBytes > 0 {
 		keep := max(quotaBytes/8, segmentBytes)
 		l.LogKeepBytes = min(cmp.Or(l.LogKeepBytes, replica.DefaultLogKeepBytes), keep)
 		l.LogFlushBytes = min(cmp.Or(l.LogFlushBytes, replica.DefaultLogFlushBytes), 4*keep)
@@ -143,7 +144,8 @@ func atPort(urls []string, port int) (out []string) {
 		if err != nil || address.IsSocket(u) {
 			continue
 		}
-		if u.Host = net.JoinHostPort(u.Hostname(), strconv.Itoa(port)); !seen[u.String()] {
+		u.Host = net.JoinHostPort(u.Hostname(), strconv.Itoa(port))
+		if !seen[u.String()] {
 			seen[u.String()], out = true, append(out, u.String())
 		}
 	}

@@ -198,7 +198,8 @@ func (r *roster) memberTable(in *instance) store.MemberTable {
 func (r *roster) located(table store.MemberTable) (rows []store.Member) {
 	current, replaced := r.currentURLs()
 	for _, row := range table.Rows {
-		if row.PeerURLs = current[row.Name]; len(row.PeerURLs) > 0 && replaced[row.Name] == nil {
+		row.PeerURLs = current[row.Name]
+		if len(row.PeerURLs) > 0 && replaced[row.Name] == nil {
 			rows = append(rows, row)
 		}
 	}

@@ -93,7 +93,8 @@ func (r *roster) await(
 	backoff := retry.Backoff{Min: pollInterval, Max: 4 * pollInterval}
 	for giveUp := time.Now().Add(timeout); ; {
 		machines = r.survey(ctx, statusQuery{Cluster: e.ID}, nil)
-		if ok = holds(e, machines); ok || time.Now().After(giveUp) || !backoff.Wait(ctx) {
+		ok = holds(e, machines)
+		if ok || time.Now().After(giveUp) || !backoff.Wait(ctx) {
 			return machines, ok
 		}
 	}

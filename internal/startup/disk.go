@@ -101,7 +101,8 @@ func ObserveDisk(fs vfs.FS, dir, logDir string, last Failure) (Disk, datadir.Ide
 	if id.Removed {
 		err = server.ErrRemoved
 	}
-	switch last.Err = cmp.Or(last.Err, err); {
+	last.Err = cmp.Or(last.Err, err)
+	switch {
 	case last.Err == nil && id.Complete:
 		return Disk{State: Usable}, id
 	case last.Err == nil:

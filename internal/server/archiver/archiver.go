@@ -111,7 +111,8 @@ func New(cfg Config) *Archiver {
 	a := cfg.Archive
 	a.Source = source{cfg.Member, cfg.State}
 	disks := &disks{own: cfg.Disk, members: cfg.State.Members, history: cfg.History}
-	if a.Signs = disks.signs; cfg.UniqueCluster {
+	a.Signs = disks.signs
+	if cfg.UniqueCluster {
 		// Lost writes are reported only with signs. The empty one has the same fingerprint as none.
 		a.Signs = func() []string { return []string{""} }
 	}
