@@ -114,6 +114,10 @@ func TestCheckNetwork(t *testing.T) {
 			},
 		},
 		{
+			"dropped:1", cmdutil.ExitFailure,
+			[]string{"FAIL: dropped:1: 3 of 3 connections failed: context deadline exceeded"},
+		},
+		{
 			"gone:1", cmdutil.ExitFailure,
 			[]string{
 				"FAIL: gone:1: 50 of 50 connections failed: connection refused: check that a " +
@@ -124,7 +128,11 @@ func TestCheckNetwork(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			command := &checkNetworkCommand{Network: perfcheck.Network{
 				Count: 50, Limit: 50 * time.Millisecond,
-				Dial: func(_ context.Context, address string) (net.Conn, error) {
+				Dial: func(ctx context.Context, address string) (net.Conn, error) {
+					if address == "dropped:1" {
+						<-ctx.Done()
+						return nil, ctx.Err()
+					}
 					latency, ok := latencies[address]
 					if !ok {
 						return nil, errors.New("dial tcp connection refused")

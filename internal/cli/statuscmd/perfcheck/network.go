@@ -2,6 +2,7 @@ package perfcheck
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/url"
@@ -27,6 +28,9 @@ const (
 	// each connection attempt.
 	dialInterval = 20 * time.Millisecond
 	dialTimeout  = 2 * time.Second
+	// maxTimeouts is the number of consecutive timeouts that ends the measurement of an address.
+	// Behind a firewall that drops packets, the remaining attempts would take minutes.
+	maxTimeouts = 3
 )
 
 // Network measures round-trip time as the time to establish a TCP connection, which works with any
@@ -86,8 +90,15 @@ func (n Network) measureOne(
 ) (PeerLatency, Verdict) {
 	a := PeerLatency{Address: address}
 	var took Latencies
-	for i := 0; i < n.Count && ctx.Err() == nil; i++ {
+	attempts, timeouts := 0, 0
+	for attempts < n.Count && timeouts < maxTimeouts && ctx.Err() == nil {
 		one, err := n.roundTrip(ctx, address)
+		attempts++
+		if netErr, ok := errors.AsType[net.Error](err); ok && netErr.Timeout() {
+			timeouts++
+		} else {
+			timeouts = 0
+		}
 		if err != nil {
 			a.Failed++
 			a.Error = textutil.OneLine(err.Error())
@@ -106,7 +117,7 @@ func (n Network) measureOne(
 			Text: fmt.Sprintf("%s: %d of %d connections failed: %s: check that a member or "+
 				"\"kvorum check network --listen %s\" is running on that host, and that no "+
 				"firewall blocks the port",
-				address, a.Failed, n.Count, strings.TrimPrefix(a.Error, "dial tcp "), address),
+				address, a.Failed, attempts, strings.TrimPrefix(a.Error, "dial tcp "), address),
 		}
 	case p99 > n.Limit:
 		heartbeat := (2*p99 + 9*time.Millisecond).Truncate(10 * time.Millisecond).Milliseconds()
