@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -146,16 +147,36 @@ func (e joiner) resolveByDiscovery(ctx context.Context) error {
 }
 
 // resolveBySRV sets the initial cluster to the members in the DNS SRV records.
-func (e joiner) resolveBySRV(ctx context.Context) error {
+func (s *starter) resolveBySRV(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, srvTimeout)
 	defer cancel()
-	members, err := e.Entry.SRV.Find(ctx, e.Server.Logger)
+	found, err := s.Entry.SRV.Find(ctx, s.Server.Logger)
 	if err != nil {
 		return fmt.Errorf("failed to discover members through --discovery-srv %s: %w",
-			e.Entry.SRV.Domain, err)
+			s.Entry.SRV.Domain, err)
 	}
-	e.Server.Logger.Info("discovered the initial members through DNS SRV records", "domain",
-		e.Entry.SRV.Domain, "initial-cluster", members.String())
-	e.Server.InitialCluster, e.Server.NamesUnknown = members, true
+	s.Server.Logger.Info("discovered the initial members through DNS SRV records", "domain",
+		s.Entry.SRV.Domain, "initial-cluster", found.Members.String())
+	s.srv = found
+	s.Server.InitialCluster, s.Server.NamesUnknown = found.Members, true
 	return nil
+}
+
+// observeSRVAmbiguity returns startup.Founding.Ambiguous. A connection is enough to detect another
+// member on this host, which serves no request while it waits for this one.
+func (s *starter) observeSRVAmbiguity(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, bootstrap.ProbeTimeout)
+	defer cancel()
+	for _, neighbor := range s.srv.Neighbors {
+		_, port, _ := net.SplitHostPort(neighbor)
+		if s.listeners.hasPort(port) { // this member listens there without advertising it
+			continue
+		}
+		conn, err := s.peerClient().Prober().Dial(ctx, neighbor)
+		if err == nil {
+			_ = conn.Close()
+			return ""
+		}
+	}
+	return s.srv.Ambiguity
 }

@@ -40,6 +40,15 @@ type listeners struct {
 	why atomic.Pointer[etcdhttp.Waiting]
 }
 
+// hasPort reports whether one of the sockets has a TCP port.
+func (l *listeners) hasPort(port string) bool {
+	all := slices.Concat(l.client, l.httpClient, l.peer, l.metrics, l.rest)
+	return slices.ContainsFunc(all, func(socket net.Listener) bool {
+		_, own, err := net.SplitHostPort(socket.Addr().String())
+		return err == nil && own == port
+	})
+}
+
 // close closes the listeners, ports and startup handlers that the member does not own.
 func (l *listeners) close() {
 	closeListeners(l.client, l.httpClient, l.metrics, l.rest)

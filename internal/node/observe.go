@@ -179,6 +179,9 @@ func (s *starter) observeListed(ctx context.Context, o *observation) {
 	}
 	cluster, err := s.findCluster(ctx)
 	if cluster == nil {
+		if o.Founding.Allowed {
+			o.Founding.Ambiguous = s.observeSRVAmbiguity(ctx)
+		}
 		if o.Timeout = 0; errors.Is(err, context.DeadlineExceeded) { // the members are up, but busy
 			o.Timeout = cmp.Or(s.Entry.AskMax, queryTimeout)
 		}

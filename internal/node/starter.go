@@ -52,6 +52,7 @@ type starter struct {
 	// resolved is set once the initial members have been looked up, and resolveErr if that failed.
 	resolved   bool
 	resolveErr error
+	srv        bootstrap.SRVMembers // zero without --discovery-srv
 	// sawUsed is set once a member list has shown a started member at this address, and
 	// confirmedUsed once that of a quorum has.
 	sawUsed, confirmedUsed bool

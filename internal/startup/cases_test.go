@@ -61,6 +61,7 @@ var settings = map[string]func(*Facts){
 	"evidence": func(f *Facts) { f.Founding.Evidence = "a backup" },
 	"earlier":  func(f *Facts) { f.Founding.Earlier = "b" },
 	"silent":   func(f *Facts) { f.Founding.Silent = "b" },
+	"twice":    func(f *Facts) { f.Founding.Ambiguous = "b has two records" },
 	"pending":  func(f *Facts) { f.Founding.Pending = "b" },
 
 	"claimed":     func(f *Facts) { f.Replacement.Claimed = true },
@@ -148,6 +149,8 @@ func TestDecisionOnAStart(t *testing.T) {
 		{"founder evidence", "wait: (a backup)"},
 		{"founder earlier", "wait: according to b"},
 		{"founder silent", "wait: start b"},
+		{"founder twice", "wait: b has two records"},
+		{"founder twice silent", "wait: b has two records"},
 		{"founder pending", "wait: other members of a new cluster"},
 		{"founder evidence initial", "wait: (a backup)"},
 		{"founder evidence initial quorum", "bootstrap: for the first time"},

@@ -148,6 +148,7 @@ const (
 	dataWasSetAside              // this member has had data
 	localEvidence                // this machine or the archive has a trace of a cluster
 	peerEvidence                 // a peer has such a trace
+	ambiguousFounders            // the list of the initial members may count one of them twice
 	silentPeer                   // a peer that may hold data has not responded
 	foundersUnconfirmed          // the initial members have not been agreed on yet
 )
@@ -163,6 +164,10 @@ func (f Founding) obstacle() obstacle {
 		return localEvidence
 	case f.Earlier != "":
 		return peerEvidence
+	case f.Ambiguous != "":
+		// A bootstrap would store the wrong list. This precedes silentPeer, whose remedy would be
+		// to start members that do not exist.
+		return ambiguousFounders
 	case f.Silent != "":
 		return silentPeer
 	case f.Pending != "":

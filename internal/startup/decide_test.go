@@ -73,7 +73,7 @@ func newSituation(choose chooser) *situation {
 		s.Founding = pick(choose, Founding{}, Founding{Allowed: true},
 			Founding{Allowed: true, Evidence: "a backup"}, Founding{Allowed: true, Silent: "b"},
 			Founding{Allowed: true, Pending: "b"}, Founding{Allowed: true, Earlier: "b"},
-			Founding{Allowed: true, SetAside: "a path"})
+			Founding{Allowed: true, SetAside: "a path"}, Founding{Allowed: true, Ambiguous: "b"})
 	} else {
 		s.relation, s.Timeout = pick(choose, relations...), NoTimeout
 		if s.Kind == Tenant && maybe() {
@@ -163,7 +163,7 @@ var rules = map[string]func(*situation) (applies, holds bool){
 	},
 	"4: only a quorum overrides evidence": func(s *situation) (bool, bool) {
 		f := s.Founding
-		evidence := f.Evidence + f.Silent + f.Earlier + f.SetAside
+		evidence := f.Evidence + f.Silent + f.Earlier + f.SetAside + f.Ambiguous
 		return s.plan.Action == Bootstrap && (evidence != "" || s.Replacement.Claimed),
 			s.Cluster.Quorum
 	},

@@ -93,6 +93,8 @@ type Founding struct {
 	Earlier, Silent string
 	// Lossy names those among Silent that are running behind a link that loses large packets.
 	Lossy string
+	// Ambiguous is the reason why the list of the initial members may count one of them twice.
+	Ambiguous string
 	// Pending is the reason why the initial members have not been agreed on yet.
 	Pending string
 }

@@ -43,6 +43,10 @@ func (f Founding) await(o obstacle) Plan {
 	case peerEvidence:
 		return wait("the data directory is empty, but according to "+f.Earlier+", the cluster may "+
 			"have run before", autopilotQuorumRemedy)
+	case ambiguousFounders:
+		return wait("no cluster would form: "+f.Ambiguous,
+			"keep only one SRV record for each member, or use --initial-cluster, and restart the "+
+				"members")
 	case silentPeer:
 		remedy := "start " + f.Silent + ", or test the firewall of a running one with \"kvorum " +
 			"check network\"; to bootstrap a new cluster without them, start this member once " +

@@ -145,40 +145,12 @@ func TestSRVCluster(t *testing.T) {
 			Domain: test.domain, ServiceName: test.service, Name: "me",
 			PeerURLs: []string{test.own}, Resolver: dns,
 		}.Find(t.Context(), slog.New(slog.DiscardHandler))
-		got := m.String()
+		got := m.Members.String()
 		if err != nil {
 			got = err.Error()
 		}
 		if !strings.Contains(got, test.want) {
 			t.Errorf("%+v: %s", test, got)
-		}
-	}
-}
-
-func TestSRVClusterWithPlainAndTLSRecords(t *testing.T) {
-	for _, test := range []struct{ domain, own, want string }{
-		{"both.test", "http://a.test:2380", "b.test:2380=http://b.test:2380,me=http://a.test:2380"},
-		{
-			"both.test", "https://b.test:2380",
-			"a.test:2380=https://a.test:2380,me=https://b.test:2380",
-		},
-		{
-			"ports.test", "http://a.test:1,https://a.test:2",
-			"b.test:2=http://b.test:1,b.test:2=https://b.test:2,me=http://a.test:1," +
-				"me=https://a.test:2",
-		},
-		// Nothing shows that the other ports belong to the same members.
-		{
-			"ports.test", "http://a.test:1",
-			"a.test:2=https://a.test:2,b.test:1=http://b.test:1,b.test:2=https://b.test:2," +
-				"me=http://a.test:1",
-		},
-	} {
-		m, err := SRVCluster{
-			Domain: test.domain, Name: "me", PeerURLs: strings.Split(test.own, ","), Resolver: dns,
-		}.Find(t.Context(), slog.New(slog.DiscardHandler))
-		if err != nil || m.String() != test.want {
-			t.Errorf("%+v: %s, %v", test, m, err)
 		}
 	}
 }
@@ -230,7 +202,7 @@ func TestSRVClusterWithFailingLookups(t *testing.T) {
 			m, err := SRVCluster{
 				Domain: c.domain, Name: "me", PeerURLs: strings.Split(c.own, ","), Resolver: &c.dns,
 			}.Find(t.Context(), slog.New(slog.NewTextHandler(&logged, nil)))
-			got := m.String()
+			got := m.Members.String()
 			if err != nil {
 				got = err.Error()
 			}

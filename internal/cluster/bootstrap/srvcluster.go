@@ -40,19 +40,19 @@ const srvAttempts, srvRetryDelay = 3, 500 * time.Millisecond
 // the one whose address matches PeerURLs. The others are named after their addresses, because SRV
 // records carry no names. Find fails if there are no records, if none matches this member, or if a
 // target does not resolve (etcd skips such records). A member that has both a plain and a TLS
-// record counts once; etcd counts it twice, and then forms no cluster.
+// record counts once if that is certain; etcd always counts it twice.
 //
 // Find also fails if DNS cannot provide the records for a scheme that this member uses. For the
 // other scheme, it only logs a warning, because a DNS server without a working upstream server
 // fails every query for a name that it does not have.
-func (c SRVCluster) Find(ctx context.Context, log *slog.Logger) (Members, error) {
+func (c SRVCluster) Find(ctx context.Context, log *slog.Logger) (SRVMembers, error) {
 	suffix := ""
 	if c.ServiceName != "" {
 		suffix = "-" + c.ServiceName
 	}
 	own, err := c.ownAddresses(ctx)
 	if err != nil {
-		return nil, err
+		return SRVMembers{}, err
 	}
 	var found []srvRecord
 	var failed []error
@@ -72,24 +72,28 @@ func (c SRVCluster) Find(ctx context.Context, log *slog.Logger) (Members, error)
 		}
 		switch usesScheme := slices.Contains(slices.Collect(maps.Values(own)), s.scheme); {
 		case errors.Is(err, errUnresolved):
-			return nil, err
+			return SRVMembers{}, err
 		case unknown && usesScheme:
-			return nil, fmt.Errorf("%w: restart this member when DNS works", err)
+			return SRVMembers{}, fmt.Errorf("%w: restart this member when DNS works", err)
 		case unknown:
 			log.Warn("failed to look up SRV records; assuming that no member uses their scheme",
 				"scheme", s.scheme, "error", err)
 		}
 	}
-	members := c.group(found)
+	result := groupRecords(found, c.Name)
 	switch {
-	case len(members) == 0:
-		return nil, errors.Join(failed...)
-	case members[c.Name] == nil:
-		return nil,
+	case len(result.Members) == 0:
+		return SRVMembers{}, errors.Join(failed...)
+	case result.Members[c.Name] == nil:
+		return SRVMembers{},
 			fmt.Errorf("cannot find local etcd member %q in SRV records: add a record in %s for "+
 				"one of its addresses, or correct --initial-advertise-peer-urls", c.Name, c.Domain)
 	}
-	return members, nil
+	if len(result.doubtful) > 0 {
+		log.Warn("SRV records may count a member twice; publish only one record for each member",
+			"peer-urls", result.doubtful)
+	}
+	return result, nil
 }
 
 // lookUp returns the SRV records of a service.
@@ -146,15 +150,6 @@ func (c SRVCluster) resolve(ctx context.Context, host, port string) ([]string, e
 	return out, nil
 }
 
-// srvRecord is a peer URL from an SRV record.
-type srvRecord struct {
-	scheme, host, port string
-	own                bool // it refers to this member
-}
-
-func (r srvRecord) address() string { return net.JoinHostPort(r.host, r.port) }
-func (r srvRecord) url() string     { return r.scheme + "://" + r.address() }
-
 // resolveRecords returns the usable records of one service, and an error for the others.
 func (c SRVCluster) resolveRecords(
 	ctx context.Context, scheme string, records []*net.SRV, own map[string]string,
@@ -170,10 +165,13 @@ func (c SRVCluster) resolveRecords(
 		}
 		ownScheme := ""
 		for _, a := range addresses {
+			ip, _, _ := net.SplitHostPort(a)
+			r.ips = append(r.ips, ip)
 			if s, ok := own[a]; ok {
 				r.own, ownScheme = true, s
 			}
 		}
+		slices.Sort(r.ips)
 		if r.own && ownScheme != scheme {
 			failed = errors.Join(failed,
 				fmt.Errorf("%s refers to this member, but its peer URL has the scheme %s: use "+
@@ -183,46 +181,4 @@ func (c SRVCluster) resolveRecords(
 		usable = append(usable, r)
 	}
 	return usable, failed
-}
-
-// group assigns the records, of which those for TLS come first, to members. All members must arrive
-// at the same peer URLs, so this member assumes that its peers are set up like itself.
-func (c SRVCluster) group(records []srvRecord) Members {
-	advertises := func(scheme string) bool {
-		return slices.ContainsFunc(records, func(r srvRecord) bool {
-			return r.own && r.scheme == scheme
-		})
-	}
-	// A port has one scheme, so only one of its two records can be right.
-	scheme := "http"
-	if advertises("https") {
-		scheme = "https"
-	}
-	var kept []srvRecord
-	for _, r := range records {
-		superseded := r.scheme != scheme && slices.ContainsFunc(records, func(o srvRecord) bool {
-			return o.scheme == scheme && o.address() == r.address()
-		})
-		if !superseded {
-			kept = append(kept, r)
-		}
-	}
-
-	// Two ports of one host are two members, unless members have a port for each scheme.
-	hasBoth := advertises("https") && advertises("http")
-	members := Members{}
-	for _, r := range kept {
-		name := r.address()
-		onHost := slices.DeleteFunc(slices.Clone(kept), func(o srvRecord) bool {
-			return o.host != r.host
-		})
-		switch {
-		case r.own:
-			name = c.Name
-		case hasBoth && len(onHost) == 2 && onHost[0].scheme != onHost[1].scheme:
-			name = onHost[0].address()
-		}
-		members[name] = append(members[name], r.url())
-	}
-	return members
 }
