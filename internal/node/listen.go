@@ -20,6 +20,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
+	"github.com/kvorum/kvorum/internal/util/netprobe"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -192,7 +193,12 @@ func (c *Config) listenAt(
 		return nil, err
 	}
 	listener = t.Options.Shared.Listener(limit(listener))
-	rejected := tlsconfig.LogRejected(c.Server.Logger, t.rejected)
+	logRejected := tlsconfig.LogRejected(c.Server.Logger, t.rejected)
+	rejected := func(conn *tls.Conn, err error) {
+		if t.kind != "peer" || !netprobe.IsProbe(err) {
+			logRejected(conn, err)
+		}
+	}
 	switch {
 	case both:
 		return &plainAndTLS{listener, t.server, rejected}, nil

@@ -24,6 +24,8 @@ const (
 	// It fits TCP's initial window, so that the request takes no additional round trip.
 	paddingBytes  = 10 << 10
 	paddingHeader = "Kvorum-Padding"
+	// raceMethod is the method of the requests in losesLargePackets. No member uses it otherwise.
+	raceMethod = http.MethodOptions
 	// maxResponseBytes limits the status line and the headers of a response.
 	maxResponseBytes = 16 << 10
 	// A padded request counts as lost if it has had headStart before a small one was sent, and is
@@ -126,7 +128,7 @@ func (p Prober) exchange(ctx context.Context, raw net.Conn, u *url.URL) (ClockOf
 		conn = tls.Client(raw, config)
 	}
 	sent := time.Now()
-	if _, err := conn.Write(request(u.Host, paddingBytes)); err != nil {
+	if _, err := conn.Write(request(http.MethodGet, u.Host, paddingBytes)); err != nil {
 		return ClockOffset{}, cmp.Or(ctx.Err(), err)
 	}
 	resp, err := http.ReadResponse(bufio.NewReader(io.LimitReader(conn, maxResponseBytes)), nil)
@@ -136,9 +138,9 @@ func (p Prober) exchange(ctx context.Context, raw net.Conn, u *url.URL) (ClockOf
 	return clockOffset(resp.Header.Get("Date"), sent, time.Now()), nil
 }
 
-func request(host string, padding int) []byte {
-	return fmt.Appendf(nil, "GET /version HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n"+
-		"%s: %s\r\n\r\n", host, paddingHeader, strings.Repeat("x", padding))
+func request(method, host string, padding int) []byte {
+	return fmt.Appendf(nil, "%s /version HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n"+
+		"%s: %s\r\n\r\n", method, host, paddingHeader, strings.Repeat("x", padding))
 }
 
 // losesLargePackets lets a small request race a padded one that differs in nothing else. A peer
@@ -162,6 +164,13 @@ func (p Prober) losesLargePackets(ctx context.Context, address string) bool {
 	return !closesWithin(ctx, large, patience) && ctx.Err() == nil
 }
 
+// IsProbe reports whether a server's TLS handshake has failed on one of the plaintext requests with
+// which a probe looks for lost packets. That is no sign of a wrong URL scheme.
+func IsProbe(handshakeErr error) bool {
+	bad, ok := errors.AsType[tls.RecordHeaderError](handshakeErr)
+	return ok && strings.HasPrefix(raceMethod, string(bad.RecordHeader[:]))
+}
+
 // send sends a request on a new connection, which stays open until ctx is done. The channel is
 // closed once the peer has responded or has closed the connection.
 func (p Prober) send(ctx context.Context, address string, padding int) (<-chan struct{}, error) {
@@ -173,7 +182,7 @@ func (p Prober) send(ctx context.Context, address string, padding int) (<-chan s
 	reacted := make(chan struct{})
 	go func() {
 		defer close(reacted)
-		if _, err := conn.Write(request(address, padding)); err == nil {
+		if _, err := conn.Write(request(raceMethod, address, padding)); err == nil {
 			_, _ = conn.Read(make([]byte, 1))
 		}
 	}()

@@ -149,3 +149,15 @@ func TestProbeWithTLS(t *testing.T) {
 		t.Errorf("got %+v", r)
 	}
 }
+
+func TestIsProbe(t *testing.T) {
+	for method, want := range map[string]bool{raceMethod: true, http.MethodGet: false} {
+		near, far := net.Pipe()
+		go func() { _, _ = near.Write(request(method, "a:1", 0)) }()
+		err := tls.Server(far, new(tls.Config)).Handshake()
+		if IsProbe(err) != want {
+			t.Errorf("%s: %v", method, err)
+		}
+		near.Close()
+	}
+}
