@@ -150,6 +150,11 @@ func TestClosedUntilAuthIsEnabled(t *testing.T) {
 			t.Errorf("%s: %s", url, body)
 		}
 	}
+	// From this reason, "kvorum status" concludes that the member is running.
+	code, health := httpDo(t, http.MethodGet, "http://"+s.client+"/health", "")
+	if code != http.StatusServiceUnavailable || !strings.Contains(health, "RAFT NO LEADER") {
+		t.Errorf("/health: %d %s", code, health)
+	}
 	if status, body := httpDo(t, http.MethodGet, "http://"+s.client+"/livez", ""); status != 200 {
 		t.Errorf("/livez: %s", body)
 	}

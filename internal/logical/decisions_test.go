@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/testutil/readfault"
 )
 
@@ -67,6 +68,19 @@ func TestMachineWithoutTheArchive(t *testing.T) {
 	factsOf(&Entry{ID: 1, Phase: active, Machines: []string{"m2"}}, machines).Describe(c)
 	if c.State != clusterspb.StateDegraded {
 		t.Errorf("a cluster that it leads is %s: %q", c.State, c.Problems)
+	}
+}
+
+func TestMachineBehindAFaultyLinkIsNotToBeStarted(t *testing.T) {
+	for cutOff, want := range map[bool]string{false: "start the", true: "repair the network"} {
+		machines := []*machineStatus{{name: "m1", err: errors.New("timeout"), cutOff: cutOff}}
+		e := &Entry{ID: 1, Name: "shop", Phase: active, Machines: []string{"m1"}}
+		all := factsOf(e, machines).Findings()
+		if !slices.ContainsFunc(all, func(f health.Finding) bool {
+			return f.Code == health.CopyMissing && strings.Contains(f.Remedy, want)
+		}) {
+			t.Errorf("want %q, got %#v", want, all)
+		}
 	}
 }
 

@@ -97,7 +97,11 @@ func (s *machineStatus) memberFacts(part clusterStatus, listed bool) (m health.M
 	case s.slow:
 		return health.Unknown(s.name)
 	case s.err != nil:
-		return health.Absent(s.name, health.CopyMissing, "the machine does not respond")
+		m = health.Absent(s.name, health.CopyMissing, "the machine does not respond")
+		if s.cutOff { // the status of one cluster lacks the root's findings about links
+			m.Observed[0].Cause = health.CauseLink
+		}
+		return m
 	case part.Facts != nil:
 		return *part.Facts
 	case part.Member.GetId() != 0:

@@ -71,6 +71,7 @@ type machineStatus struct {
 	learner  bool
 	outgoing bool // its successor has started
 	slow     bool // err is set, although the root is connected to the machine
+	cutOff   bool // err is set, and the root has found the machine running behind a faulty link
 	err      error
 }
 

@@ -77,6 +77,7 @@ func (r *roster) survey(ctx context.Context, q statusQuery, names []string) []*m
 				s.err = json.Unmarshal(data, s)
 			}
 			s.slow = s.err != nil && root.Local.Connected(row.ID)
+			s.cutOff = s.err != nil && root.Monitor.Meter.Network.Fault(row.ID) != ""
 			s.Leaving = s.Leaving || r.isLeaving(row.Name)
 		})
 	}

@@ -108,6 +108,12 @@ func (g *authGate) handler(next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 			return
 		}
+		// This check fails too, but with a reason that shows "kvorum status" a running member.
+		isHealthCheck := r.URL.Path == "/health" && !r.URL.Query().Has("serializable")
+		if isHealthCheck && !g.member.Local.HasLeader() {
+			next.ServeHTTP(w, r)
+			return
+		}
 		http.Error(w, "the member serves no clients until authentication is enabled",
 			http.StatusServiceUnavailable)
 	})

@@ -97,7 +97,8 @@ func (s *Server) publish(ctx context.Context) bool {
 
 // publishHint returns the likely remedy for a member that gets no response from a leader.
 func (s *Server) publishHint() string {
-	remedy := "start a majority of the members"
+	remedy := `start a majority of the members or, if they are running, run "kvorum check ` +
+		`network" on their machines`
 	members := s.Local.Members()
 	down := func(m store.Member) bool { return m.ID != s.Local.ID() && !s.Local.Connected(m.ID) }
 	if len(members) > 1 && !slices.ContainsFunc(members, down) {

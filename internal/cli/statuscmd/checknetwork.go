@@ -217,7 +217,7 @@ func (c *checkNetworkCommand) handshake(
 	case err != nil:
 		return "", err
 	case peers.TLS == nil:
-		return "; to test the TLS handshake too, pass --config-file", nil
+		return "; to test the TLS handshake and the clock too, pass --config-file", nil
 	}
 	return "", failure
 }

@@ -122,7 +122,7 @@ type Observation struct {
 	// Command and Severity, if set, replace those of the code.
 	Command  string   `json:",omitempty"`
 	Severity Severity `json:",omitempty"`
-	// Cause is set for Unreachable, except by releases up to 0.5.0.
+	// Cause is set for Unreachable, except by releases up to 0.5.0, and may be set for CopyMissing.
 	Cause Cause `json:",omitempty"`
 
 	peer string // the other end of a link
@@ -134,6 +134,7 @@ type Cause string
 // The values of Cause.
 const (
 	CauseCertificate Cause = "certificate" // the member runs, but a certificate is not accepted
+	CauseLink        Cause = "link"        // the member runs behind a faulty link
 	CauseOther       Cause = "other"
 )
 

@@ -74,6 +74,9 @@ func clockOffset(a, b Member) time.Duration {
 
 // isBehindFaultyLink reports whether a peer has seen that the machine of m is running.
 func (s Store) isBehindFaultyLink(m Member) bool {
+	if slices.ContainsFunc(m.Observed, func(o Observation) bool { return o.Cause == CauseLink }) {
+		return true
+	}
 	machines := Store{Members: s.root}
 	if s.Name == "" {
 		machines = s

@@ -22,6 +22,15 @@ func TestLinkOfAServingClusterIsAWarning(t *testing.T) {
 	}
 }
 
+func TestObstacleNamesTheLink(t *testing.T) {
+	f := Facts{Root: healthyStore("", "abc")}
+	f.Root.Members[1].Links = []Link{{Peer: "c", Fault: LargePacketsLost}}
+	got := CanStop(f, f.Root.Members[0])
+	if len(got) != 1 || len(got[0].Findings) != 1 || got[0].Findings[0].Code != LargePacketsLost {
+		t.Errorf("got %#v", got)
+	}
+}
+
 func TestRunningMemberIsNotToBeStarted(t *testing.T) {
 	for name, c := range map[string]Member{
 		"first start": Absent("c", NotStarted, ""),

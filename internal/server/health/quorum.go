@@ -103,7 +103,7 @@ func (s Store) obstacle(stops, stays func(Member) bool) (reason string, causes F
 		}
 		causes = all.Where(func(f Finding) bool {
 			return f.has(unsound|noWitness|transient) || f.Code == CopyFailing ||
-				f.Code == QuorumLost
+				f.Code == QuorumLost || f.Code == OneWayLink || f.Code == LargePacketsLost
 		})
 		reason = fmt.Sprintf("without %s, %d of the %d votes that a quorum needs would remain",
 			target.label(), have, need)

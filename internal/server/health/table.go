@@ -383,8 +383,9 @@ var table = []row{
 	},
 	{
 		code: Unreachable, severity: Error, scope: ScopeMachine, effects: unsound,
-		message:         "{member} is unreachable",
-		remedy:          "start the member or check its network" + orReplace,
+		message: "{member} is unreachable",
+		remedy: "start the member, restart it if it hangs, or check its network" +
+			orReplace,
 		remedyIfRunning: "the member is running, so repair the network between it and its peers",
 		causes:          orLinkFault(),
 		texts:           texts{RowErrors: "{detail}"},

@@ -198,12 +198,19 @@ func (n *Network) roundTrip(id group.MemberID) time.Duration {
 	return 0
 }
 
-// LosesLargePackets reports whether the latest probe of a peer has found that.
-func (n *Network) LosesLargePackets(id group.MemberID) bool {
+// Fault returns the health.Link.Fault that the latest probe of a peer has found.
+func (n *Network) Fault(id group.MemberID) health.Code {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	peer := n.peers[id]
-	return peer != nil && peer.link.problem.Fault == health.LargePacketsLost
+	if peer := n.peers[id]; peer != nil {
+		return peer.link.problem.Fault
+	}
+	return ""
+}
+
+// LosesLargePackets reports whether the latest probe of a peer has found that.
+func (n *Network) LosesLargePackets(id group.MemberID) bool {
+	return n.Fault(id) == health.LargePacketsLost
 }
 
 // problems returns the links that have a problem, sorted by peer.
@@ -237,8 +244,8 @@ func (n *Network) CheckInbound(ctx context.Context, from store.Member) error {
 		return fmt.Errorf("%s did not test a new connection to this member: %w", from.Name, err)
 	}
 	if problem != "" {
-		return fmt.Errorf("a new connection from %s failed, so check the firewall: %s", from.Name,
-			problem)
+		return fmt.Errorf("a new connection from %s failed: %s: open this member's peer port in "+
+			`the firewalls, and test it with "kvorum check network" on %[1]s`, from.Name, problem)
 	}
 	return nil
 }
