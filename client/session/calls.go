@@ -7,68 +7,73 @@ import (
 	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
-// callGroup tracks overlapping calls of Lock, Campaign and Queue for one name. The calls share a
-// key, so only the last one to finish may delete the key, and only if no caller has received it.
+// call is one call of Lock, Campaign or Queue.
+type call struct {
+	// turn is the result if the call succeeds.
+	turn *Turn
+	// created is the token of a key that this session is known to have created, or 0.
+	created int64
+	// unsettled is set if a request or a key of this call may outlast it unless the call's staging
+	// lease is revoked.
+	unsettled bool
+}
+
+// callGroup tracks overlapping calls for one name. The calls share a key, so only the last one to
+// finish may delete the key, and only if no caller has received it.
 type callGroup struct {
 	active   int   // calls in progress
 	returned int64 // highest token of a successful call
-	failed   int64 // highest token of a failed call
-	unknown  bool  // a failed call may have created the key
-	mayStay  bool  // a failed Queue may have created the key, which then stays in the queue
+	created  int64 // highest call.created
 }
 
-type callResult struct {
-	turn    *Turn // nil if enqueue failed
-	err     error
-	unknown bool // see callGroup
-	mayStay bool
-}
-
-// beginCall protects the named queue's key from the cleanup of other calls until endCall. It also
-// reports whether a caller already has a Turn for the key.
-func (s *Session) beginCall(name string) (key string, queued bool) {
-	key = string(s.newTurn(name).Key)
+// beginCall protects the named queue's key from the cleanup of other calls until endCall.
+func (s *Session) beginCall(name string) *call {
+	c := &call{turn: s.newTurn(name)}
+	key := string(c.turn.Key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g := s.calls[key]
 	g.active++
 	s.calls[key] = g
-	s.pauseWatchLocked(key)
-	return key, s.queued[key] != 0
+	return c
 }
 
-// endCall returns the call's result, and deletes an abandoned key, which would block the queue.
-func (s *Session) endCall(ctx context.Context, key string, r callResult) (*Turn, error) {
-	abandoned := s.recordResult(key, r)
-	switch {
-	case r.err == nil:
-		if abandoned { // a failed call has re-created the key
-			chans.Signal(s.leaveFailed)
-		}
-		return r.turn, nil
-	case !abandoned:
-		return nil, r.err
-	}
+// endCall returns the call's result. Before that, it settles the call's requests and deletes an
+// abandoned key, which would block the queue. runCleanup continues if that takes too long.
+func (s *Session) endCall(ctx context.Context, c *call, err error) (*Turn, error) {
+	abandoned := s.recordResult(c, err == nil)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.timeout)
 	defer cancel()
-	return nil, errors.Join(r.err, s.cleanUpAfter(s.finishLeaving(ctx, key)))
+	var cleanupErr error
+	if c.unsettled {
+		cleanupErr = s.staging.revokeRetired(ctx)
+	}
+	if abandoned {
+		cleanupErr = errors.Join(cleanupErr, s.finishLeaving(ctx, string(c.turn.Key)))
+	}
+	if cleanupErr != nil {
+		chans.Signal(s.cleanupFailed)
+	}
+	switch {
+	case err == nil:
+		return c.turn, nil
+	case cleanupErr == nil:
+		return nil, err
+	}
+	return nil, errors.Join(err, cleanupErr)
 }
 
 // recordResult removes a call from its group. It adds an abandoned key to leaving in the same
 // critical section, so that the next call completes the deletion instead of reusing the key.
-func (s *Session) recordResult(key string, r callResult) (abandoned bool) {
+func (s *Session) recordResult(c *call, succeeded bool) (abandoned bool) {
+	key := string(c.turn.Key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g := s.calls[key]
-	switch {
-	case r.turn == nil:
-		g.unknown = g.unknown || r.unknown
-		g.mayStay = g.mayStay || r.mayStay
-	case r.err == nil && r.turn.Token > g.returned: // a late response must not replace a newer one
-		g.returned, g.unknown = r.turn.Token, false
-		s.queued[key] = r.turn.Token
-	case r.err != nil:
-		g.failed = max(g.failed, r.turn.Token)
+	g.created = max(g.created, c.created)
+	if succeeded && c.turn.Token > g.returned { // a late response must not replace a newer one
+		g.returned = c.turn.Token
+		s.queued[key] = c.turn.Token
 	}
 	g.active--
 	if g.active > 0 {
@@ -76,21 +81,35 @@ func (s *Session) recordResult(key string, r callResult) (abandoned bool) {
 		return false
 	}
 	delete(s.calls, key)
-	if g.mayStay {
-		s.forgetLocked(key)
-	} else {
-		s.resumeWatchLocked(key)
-	}
-	t := &Turn{session: s, Key: []byte(key)}
-	switch {
-	case g.failed > g.returned && g.failed != s.queued[key]:
-		delete(s.queued, key) // an earlier key no longer exists
-		t.Token = g.failed
-		s.leaving.Store(key, t)
-	case g.unknown && s.queued[key] == 0:
-		s.leaving.LoadOrStore(key, t)
-	default:
+	if g.created <= g.returned {
 		return false
 	}
+	delete(s.queued, key) // an earlier key no longer exists
+	s.leaving.Store(key, &Turn{session: s, Key: c.turn.Key, Token: g.created})
 	return true
+}
+
+// runCleanup continues the revocations and deletions that have failed, until the session ends.
+func (s *Session) runCleanup() {
+	for {
+		select {
+		case <-s.cleanupFailed:
+		case <-s.ctx.Done():
+			return
+		}
+		// If a request is rejected permanently, the key ends with its lease.
+		_ = s.staging.revokeRetired(s.ctx)
+		for key := range s.leaving.Range {
+			_ = s.finishLeaving(s.ctx, key.(string))
+		}
+	}
+}
+
+// finishLeaving completes the deletion of a key, if one has started.
+func (s *Session) finishLeaving(ctx context.Context, key string) error {
+	pending, ok := s.leaving.Load(key)
+	if !ok {
+		return nil
+	}
+	return pending.(*Turn).deleteKey(ctx)
 }

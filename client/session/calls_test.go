@@ -55,16 +55,6 @@ func (s *faultyStore) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnRespons
 
 func openFaulty(t *testing.T, faults ...fault) (*Session, *faultyStore) {
 	t.Helper()
-	return openFaultyWith(t, Config{}, faults...)
-}
-
-func openDedicated(t *testing.T, faults ...fault) (*Session, *faultyStore) {
-	t.Helper()
-	return openFaultyWith(t, Config{DedicatedKeys: true}, faults...)
-}
-
-func openFaultyWith(t *testing.T, cfg Config, faults ...fault) (*Session, *faultyStore) {
-	t.Helper()
 	cluster := &faultyStore{
 		store: newStore(), faults: make(chan fault, len(faults)),
 		delayed: make(chan *pb.TxnRequest, len(faults)),
@@ -72,7 +62,7 @@ func openFaultyWith(t *testing.T, cfg Config, faults ...fault) (*Session, *fault
 	for _, f := range faults {
 		cluster.faults <- f
 	}
-	s, err := open(t.Context(), cluster, cfg)
+	s, err := open(t.Context(), cluster, Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,6 +76,15 @@ func (s *faultyStore) wantLock(t *testing.T, want error) {
 	if _, err := lockWithinAMinute(t, opened(t, s.store, Config{}), "l"); !errors.Is(err, want) {
 		t.Errorf("Lock by another session: %v, want %v", err, want)
 	}
+}
+
+// faultAtEachRequest returns scripts that inject one fault into the create request, the move or the
+// first read of a call.
+func faultAtEachRequest(faults ...fault) (scripts [][]fault) {
+	for _, f := range faults {
+		scripts = append(scripts, []fault{f}, []fault{noFault, f}, []fault{noFault, noFault, f})
+	}
+	return scripts
 }
 
 type joinFunc func(*Session, context.Context, string, []byte) (*Turn, error)
@@ -108,9 +107,9 @@ func startCall(t *testing.T, s *Session, join joinFunc) (cancelCall func()) {
 	}
 }
 
-// TestCanceledCallKeepsTheLockOfAConcurrentCall cancels a call during enqueue, and during Wait.
+// TestCanceledCallKeepsTheLockOfAConcurrentCall cancels a call at each of its requests.
 func TestCanceledCallKeepsTheLockOfAConcurrentCall(t *testing.T) {
-	for _, faults := range [][]fault{{loseResponse}, {noFault, loseResponse}} {
+	for _, faults := range faultAtEachRequest(loseResponse, loseRequest) {
 		for _, join := range []joinFunc{(*Session).Campaign, (*Session).Queue} {
 			synctest.Test(t, func(t *testing.T) {
 				s, cluster := openFaulty(t, faults...)
@@ -159,13 +158,13 @@ func TestFailedCallKeepsALockOfAnotherAPI(t *testing.T) {
 	})
 }
 
-// TestRejectedRetryFindsTheKey fills the quota between a lost response and the retry.
-func TestRejectedRetryFindsTheKey(t *testing.T) {
+// TestRejectedRetryLeavesNoKey fills the quota between a lost response and the retry.
+func TestRejectedRetryLeavesNoKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, cluster := openDedicated(t, loseResponse, rejectRequest)
-		lock := mustLock(t, s)
-		cluster.wantLock(t, context.DeadlineExceeded)
-		mustLeave(t, lock)
+		s, cluster := openFaulty(t, loseResponse, rejectRequest)
+		if _, err := s.Lock(t.Context(), "l"); !errors.Is(err, rpctypes.ErrGRPCNoSpace) {
+			t.Fatal(err)
+		}
 		cluster.wantLock(t, nil)
 	})
 }

@@ -26,7 +26,8 @@ func TestSecondCampaignUpdatesTheValue(t *testing.T) {
 		t.Fatal(err)
 	}
 	kv, _, err := first(t.Context(), cluster, queuePrefix("e"))
-	if err != nil || string(kv.Value) != "two" || kv.ModRevision != elected.Token+1 {
+	// The key was written twice after its creation: by the move, and by the update.
+	if err != nil || string(kv.Value) != "two" || kv.ModRevision != elected.Token+2 {
 		t.Errorf("the leader key is %v, %v", kv, err)
 	}
 }

@@ -21,6 +21,9 @@
 // it resumes. A hypervisor can also hide a pause from all clocks. Use the fencing token to protect
 // operations that require mutual exclusion.
 //
-// Each session runs three goroutines. With [Config.DedicatedKeys], it runs one more for each lock
-// that has a request with an unknown outcome. Close waits for them to exit.
+// A request that has timed out may still be applied. So that it can be canceled, the session
+// creates each key under a temporary second lease, and then moves the key to its own lease. Other
+// clients see two writes with the same value.
+//
+// Each session runs three goroutines. Close waits for them to exit.
 package session

@@ -1,7 +1,9 @@
 package session
 
 import (
+	"bytes"
 	"context"
+	"strconv"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -23,7 +25,23 @@ type Holder struct {
 }
 
 func holderOf(kv *mvccpb.KeyValue) *Holder {
-	return &Holder{Key: kv.Key, Value: kv.Value, Token: kv.CreateRevision, Lease: kv.Lease}
+	return &Holder{Key: kv.Key, Value: kv.Value, Token: kv.CreateRevision, Lease: ownerOf(kv)}
+}
+
+// ownerOf returns the lease of a key. For a staged key, it returns the lease that the key is about
+// to move to, which is the last part of the key's name.
+func ownerOf(kv *mvccpb.KeyValue) int64 {
+	suffix := kv.Key[bytes.LastIndexByte(kv.Key, '/')+1:]
+	named, err := strconv.ParseInt(string(suffix), 16, 64)
+	if err == nil && isStagingLease(kv.Lease, named) {
+		return named
+	}
+	return kv.Lease
+}
+
+// isMove reports whether a write has only moved a staged key to its session's lease.
+func isMove(before, after *mvccpb.KeyValue) bool {
+	return isStagingLease(before.Lease, after.Lease) && bytes.Equal(before.Value, after.Value)
 }
 
 // Current returns the holder of the named lock or election, or nil if there is none.
@@ -80,7 +98,12 @@ func (a retrier) observe(ctx context.Context, prefix []byte, tell func(*Holder) 
 				if kv == nil || e.Type == mvccpb.Event_DELETE {
 					return errChanged // the holder has changed
 				}
-				if err := tell(holderOf(e.Kv)); err != nil {
+				before := kv
+				kv = e.Kv
+				if isMove(before, kv) {
+					continue
+				}
+				if err := tell(holderOf(kv)); err != nil {
 					return err
 				}
 			}

@@ -51,10 +51,13 @@ func (a retrier) retry(ctx context.Context, do func(context.Context) error) erro
 	}
 }
 
+// tooManyLeases is part of the error for a grant beyond --max-leases.
+const tooManyLeases = "too many leases"
+
 // permanentLimits are parts of the ResourceExhausted errors that last until somebody intervenes: a
-// prefix quota or the NOSPACE alarm, and a message that exceeds gRPC's limit. The same code also
-// reports overload, which passes.
-var permanentLimits = []string{"database space exceeded", "larger than max"}
+// prefix quota or the NOSPACE alarm, a message that exceeds gRPC's limit, and the limit on leases.
+// The same code also reports overload, which passes.
+var permanentLimits = []string{"database space exceeded", "larger than max", tooManyLeases}
 
 // isRetryable reports whether a retry may succeed.
 func isRetryable(err error) bool {

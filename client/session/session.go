@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/internal/util/singlelock"
 )
 
 const (
@@ -59,11 +60,6 @@ type Config struct {
 	// Set it if goroutines share the session. By default, as in etcd, a lock belongs to the
 	// session: every caller gets it, and any Leave releases it.
 	ExclusiveLocks bool
-	// DedicatedKeys appends ".session" to the keys of the session's locks and elections, so that no
-	// other library uses them, even with the same lease. The session can then also delete a key
-	// that a delayed request creates after its call has returned. By default, such a key blocks its
-	// queue until the session ends, or acquires and leaves that name again.
-	DedicatedKeys bool
 }
 
 func (c *Config) validate() error {
@@ -90,25 +86,22 @@ type Session struct {
 	// ctx is canceled by Close, or with an ErrLost cause when the lease may have expired.
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
-	running sync.WaitGroup // runKeepAlive, runCleanup and runWatch
+	running sync.WaitGroup // runKeepAlive and runCleanup
 	// until is the earliest time at which the lease can expire.
 	until atomic.Pointer[expiry]
-	// mu guards calls, queued, unsettled, watches and additions to leaving. It is not held during
-	// requests.
+	// mu guards calls, queued and additions to leaving. It is not held during requests.
 	mu    sync.Mutex
 	calls map[string]callGroup // by key
 	// queued maps the key of each Turn that a caller has received, and not left, to its token.
 	queued map[string]int64
-	// unsettled has the keys that have a call in progress or a watch. watches numbers the latter.
-	unsettled map[string]*unsettled
-	watches   uint64
-	// leaving maps a key to the Turn whose deletion has started, but is not confirmed. Its Token is
-	// 0 if it is not known whether the key was created. leaveFailed wakes runCleanup.
-	leaving     sync.Map
-	leaveFailed chan struct{}
-	exclusive   bool // Config.ExclusiveLocks
-	dedicated   bool // Config.DedicatedKeys
-	local       localQueues
+	// leaving maps a key to the Turn whose deletion has started, but is not confirmed.
+	leaving sync.Map
+	staging stagingLeases
+	// cleanupFailed wakes runCleanup.
+	cleanupFailed chan struct{}
+	exclusive     bool // Config.ExclusiveLocks
+	singleLock    bool // see package singlelock
+	local         localQueues
 	// responsive is canceled, and replaced, when a keep-alive fails.
 	responsive atomic.Pointer[context.Context]
 }
@@ -132,10 +125,13 @@ func open(ctx context.Context, c kvClient, cfg Config) (*Session, error) {
 	}
 	s := &Session{
 		retrier: retrier{client: c, timeout: cfg.RequestTimeout}, lease: resp.ID,
-		ttl: time.Duration(resp.TTL) * time.Second, leaveFailed: make(chan struct{}, 1),
+		ttl: time.Duration(resp.TTL) * time.Second, cleanupFailed: make(chan struct{}, 1),
 		exclusive: cfg.ExclusiveLocks, calls: map[string]callGroup{}, queued: map[string]int64{},
-		dedicated: cfg.DedicatedKeys, unsettled: map[string]*unsettled{},
-		local: localQueues{callers: map[string][]chan struct{}{}},
+		singleLock: singlelock.IsMarked(ctx),
+		local:      localQueues{callers: map[string][]chan struct{}{}},
+	}
+	s.staging = stagingLeases{
+		retrier: s.retrier, owner: s.lease, ttl: s.ttl, retired: map[int64]bool{},
 	}
 	k := renewer{
 		client: c, lease: s.lease, timeout: s.timeout, notice: cfg.Notice,
@@ -216,8 +212,9 @@ func (s *Session) renewUntilResume(k renewer) error {
 
 // Lease returns the lease ID. Keys attached to the lease are deleted when the session ends.
 //
-// A lock's key is named after the lease. Without Config.DedicatedKeys, another library that locks
-// the same name with this lease shares the session's key, and either of them can release it.
+// A lock's key is named after the lease, so another library that locks the same name with this
+// lease shares the key. A failed call of the session never deletes a key that the library has
+// created. It does delete its own key, even if the library has started to use it in the meantime.
 func (s *Session) Lease() int64 { return s.lease }
 
 // TTL returns the time to live that the cluster granted.
@@ -263,9 +260,7 @@ func (s *Session) Renew(ctx context.Context) error {
 // Close revokes the lease, which deletes the session's remaining keys. If revocation fails, Close
 // returns the error and the lease expires after its TTL.
 func (s *Session) Close() error {
-	s.mu.Lock() // no watch starts after the cancellation
 	s.cancel(nil)
-	s.mu.Unlock()
 	s.running.Wait()
 	ctx, cancel := context.WithTimeout(context.Background(), s.timeout)
 	defer cancel()
@@ -273,5 +268,7 @@ func (s *Session) Close() error {
 	if err != nil && status.Code(err) != codes.NotFound { // NotFound: already expired
 		return fmt.Errorf("failed to revoke lease: %w", err)
 	}
+	s.staging.retireIdle()
+	_ = s.staging.revokeRetired(ctx) // if this fails, the leases expire
 	return nil
 }

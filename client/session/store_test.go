@@ -25,10 +25,12 @@ type store struct {
 	events   []*mvccpb.Event
 	more     chan struct{} // closed by the next event
 	leases   map[int64]bool
-	last     int64 // last lease ID granted
+	last     int64 // last lease ID that the store has chosen
 
 	silent  time.Time // keep-alives hang from this time on
 	unknown int       // number of transactions to apply but fail with ErrUnknown
+	// maxLeases rejects grants beyond this number of leases, unless it is 0.
+	maxLeases int
 }
 
 var errSilent = errors.New("no answer")
@@ -42,9 +44,16 @@ func (s *store) LeaseGrant(
 ) (*pb.LeaseGrantResponse, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.last++
-	s.leases[s.last] = true
-	return &pb.LeaseGrantResponse{ID: s.last, TTL: r.TTL}, nil
+	if s.maxLeases > 0 && len(s.leases) >= s.maxLeases {
+		return nil, status.Error(codes.ResourceExhausted, "too many leases")
+	}
+	id := r.ID
+	if id == 0 {
+		s.last++
+		id = s.last
+	}
+	s.leases[id] = true
+	return &pb.LeaseGrantResponse{ID: id, TTL: r.TTL}, nil
 }
 
 func (s *store) LeaseRevoke(_ context.Context, id int64) (*pb.LeaseRevokeResponse, error) {
@@ -124,6 +133,9 @@ func (s *store) Txn(_ context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error
 	for _, op := range ops {
 		switch op := op.Request.(type) {
 		case *pb.RequestOp_RequestPut:
+			if lease := op.RequestPut.Lease; lease != 0 && !s.leases[lease] {
+				return nil, status.Error(codes.NotFound, "requested lease not found")
+			}
 			s.putLocked(op.RequestPut)
 		case *pb.RequestOp_RequestDeleteRange:
 			s.deleteLocked(op.RequestDeleteRange.Key)
@@ -150,6 +162,9 @@ func (s *store) putLocked(r *pb.PutRequest) {
 	}
 	if i := s.find(r.Key); i >= 0 {
 		kv.CreateRevision = s.keys[i].CreateRevision
+		if r.IgnoreValue {
+			kv.Value = s.keys[i].Value
+		}
 		s.keys[i] = kv
 	} else {
 		s.keys = append(s.keys, kv)

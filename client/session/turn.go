@@ -1,7 +1,6 @@
 package session
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +8,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
@@ -20,7 +18,7 @@ var ErrDeleted = errors.New("the lock or election key was deleted")
 // holds the lock or is the leader.
 type Turn struct {
 	// Key is the key that represents the position: the name, a slash and the lease ID in
-	// hexadecimal. Config.DedicatedKeys adds a suffix.
+	// hexadecimal.
 	Key []byte
 	// Token is the fencing token, which is the create revision of Key. It increases from each
 	// holder to the next. Have the protected resource reject tokens lower than the highest it has
@@ -37,7 +35,8 @@ type Turn struct {
 // ends. Goroutines that share the session exclude each other only with Config.ExclusiveLocks.
 //
 // After an error, the session leaves the queue unless an earlier or concurrent call uses the
-// position. For a request that is applied after Lock has returned, see Config.DedicatedKeys.
+// position. It also cancels requests that are still in flight, so that none acquires the lock
+// later. This can delay the return by Config.RequestTimeout, and then continues in the background.
 func (s *Session) Lock(ctx context.Context, name string) (*Turn, error) {
 	if !s.exclusive {
 		return s.acquire(ctx, name, nil, false)
@@ -70,160 +69,27 @@ func (s *Session) Campaign(ctx context.Context, name string, value []byte) (*Tur
 func (s *Session) acquire(
 	ctx context.Context, name string, value []byte, update bool,
 ) (*Turn, error) {
-	key, had := s.beginCall(name)
-	t, mayExist, err := s.enqueue(ctx, name, value, update)
+	c := s.beginCall(name)
+	err := s.enqueue(ctx, c, value, update)
 	if err == nil {
-		err = t.Wait(ctx, nil)
+		err = c.turn.Wait(ctx, nil)
 	}
-	// The key may exist even if the response to enqueue was lost.
-	unknown := t == nil && mayExist && ctx.Err() != nil && !had
-	return s.endCall(ctx, key, callResult{turn: t, err: err, unknown: unknown})
-}
-
-// cleanUpAfter wakes runCleanup if a deletion has failed, and returns the deletion's error.
-func (s *Session) cleanUpAfter(err error) error {
-	if err != nil {
-		chans.Signal(s.leaveFailed)
-	}
-	return err
-}
-
-// runCleanup continues the deletions that a failed call could not complete, until the session ends.
-func (s *Session) runCleanup() {
-	for {
-		select {
-		case <-s.leaveFailed:
-		case <-s.ctx.Done():
-			return
-		}
-		for key := range s.leaving.Range {
-			// If the deletion is rejected permanently, the key ends with the session.
-			_ = s.finishLeaving(s.ctx, key.(string))
-		}
-	}
-}
-
-// finishLeaving completes the deletion of a key, if one has started. It gets an unknown token
-// first, so that a delayed attempt cannot delete the key of a later Turn.
-func (s *Session) finishLeaving(ctx context.Context, key string) (err error) {
-	for {
-		pending, ok := s.leaving.Load(key)
-		if !ok {
-			return nil
-		}
-		t := pending.(*Turn)
-		if t.Token != 0 {
-			return t.deleteKey(ctx)
-		}
-		// If another call completes the deletion meanwhile, the token is discarded.
-		found := *t
-		found.Token, err = s.tokenOf(ctx, t)
-		switch {
-		case err != nil:
-			return err
-		case found.Token == 0:
-			s.leaving.CompareAndDelete(key, t)
-		default:
-			replaced := s.leaving.CompareAndSwap(key, t, &found)
-			if replaced {
-				s.observeToken(key, found.Token)
-			}
-		}
-	}
-}
-
-// tokenOf returns the create revision of t's key, or 0 if the key does not exist.
-func (s *Session) tokenOf(ctx context.Context, t *Turn) (int64, error) {
-	var resp *pb.TxnResponse
-	err := s.retry(ctx, func(ctx context.Context) (err error) {
-		// The deletion has no effect, but makes this a write. A read could overtake a write of the
-		// key that is not committed yet.
-		resp, err = s.client.Txn(ctx, &pb.TxnRequest{
-			Compare: []*pb.Compare{createdAt(t.Key, 0)},
-			Success: []*pb.RequestOp{deleteOp(t.Key)},
-			Failure: []*pb.RequestOp{getOp(&pb.RangeRequest{Key: t.Key, KeysOnly: true})},
-		})
-		return err
-	})
-	if err != nil || resp.Succeeded {
-		return 0, err
-	}
-	return resp.GetResponses()[0].GetResponseRange().GetKvs()[0].GetCreateRevision(), nil
+	return s.endCall(ctx, c, err)
 }
 
 func (s *Session) newTurn(name string) *Turn {
 	t := &Turn{session: s, prefix: queuePrefix(name)}
 	t.Key = fmt.Appendf(t.prefix[:len(t.prefix):len(t.prefix)], "%x", s.lease)
-	if s.dedicated {
-		t.Key = append(t.Key, dedicatedSuffix...)
-	}
 	return t
 }
 
 // Queue joins the named queue without blocking. Call Wait on the result to wait for the lock or
 // leadership. A session has at most one position per queue, so a second call only updates the
-// value. After an error, the session may still be queued until it ends.
+// value. After an error, the session leaves the queue as it does after a failed Lock.
 func (s *Session) Queue(ctx context.Context, name string, value []byte) (*Turn, error) {
-	key, _ := s.beginCall(name)
-	t, mayExist, err := s.enqueue(ctx, name, value, true)
-	return s.endCall(ctx, key, callResult{turn: t, err: err, mayStay: err != nil && mayExist})
-}
-
-// enqueue creates the session's key. If the key exists, update selects whether it gets the new
-// value. After an error, mayExist is false if no request of this call can have created the key.
-func (s *Session) enqueue(
-	ctx context.Context, name string, value []byte, update bool,
-) (_ *Turn, mayExist bool, _ error) {
-	t := s.newTurn(name)
-	ctx, cancel := s.With(ctx)
-	defer cancel()
-	if err := s.finishLeaving(ctx, string(t.Key)); err != nil {
-		return nil, false, err
-	}
-	var kv *mvccpb.KeyValue
-	err := s.retry(ctx, func(ctx context.Context) (err error) {
-		kv, err = s.createKey(ctx, t.Key, value)
-		mayExist = mayExist || errors.Is(err, client.ErrUnknown)
-		return err
-	})
-	if err != nil && mayExist && ctx.Err() == nil && s.dedicated {
-		// A retry was rejected, for example by a full quota. That does not settle the earlier
-		// request, which may have created the key. If the read fails, the rejection is returned.
-		// Only a dedicated key is adopted, because a failed wait would then delete it.
-		kv, _, _ = s.readKey(ctx, t.Key)
-	}
-	if kv == nil {
-		return nil, mayExist, err
-	}
-	t.Token = kv.CreateRevision
-	if update && !bytes.Equal(kv.Value, value) {
-		if err := t.Proclaim(ctx, value); err != nil {
-			return nil, true, err
-		}
-	}
-	s.observeToken(string(t.Key), t.Token)
-	return t, true, nil
-}
-
-// createKey sends one request that creates key unless it exists, and returns the stored key.
-func (s *Session) createKey(ctx context.Context, key, value []byte) (*mvccpb.KeyValue, error) {
-	s.countRequest(string(key), 1)
-	resp, err := s.client.Txn(ctx, &pb.TxnRequest{
-		Compare: []*pb.Compare{createdAt(key, 0)},
-		Success: []*pb.RequestOp{putOp(&pb.PutRequest{Key: key, Value: value, Lease: s.lease})},
-		Failure: []*pb.RequestOp{getOp(&pb.RangeRequest{Key: key})},
-	})
-	switch {
-	case errors.Is(err, client.ErrUnknown):
-		return nil, err
-	case err != nil:
-		s.countRequest(string(key), -1)
-		return nil, err
-	case resp.Succeeded: // observeToken settles this request
-		return &mvccpb.KeyValue{Value: value, CreateRevision: resp.GetHeader().GetRevision()}, nil
-	}
-	s.countRequest(string(key), -1)
-	return resp.GetResponses()[0].GetResponseRange().GetKvs()[0], nil
+	c := s.beginCall(name)
+	err := s.enqueue(ctx, c, value, true)
+	return s.endCall(ctx, c, err)
 }
 
 // Wait blocks until t is first in its queue, that is, until a single read shows that t's key exists
@@ -321,7 +187,11 @@ func (t *Turn) Leave(ctx context.Context) error {
 	if t.unreserve != nil {
 		defer t.unreserve()
 	}
-	return t.session.cleanUpAfter(t.deleteKey(ctx))
+	err := t.deleteKey(ctx)
+	if err != nil {
+		chans.Signal(t.session.cleanupFailed)
+	}
+	return err
 }
 
 func (t *Turn) deleteKey(ctx context.Context) error {

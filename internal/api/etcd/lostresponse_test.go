@@ -111,3 +111,32 @@ func TestR21CancellationKeepsAGrantedLock(t *testing.T) {
 		t.Error("the adopted lock was released")
 	}
 }
+
+// cancelingKeys cancels a request as soon as its read of the queue has succeeded.
+type cancelingKeys struct {
+	KeyService
+	cancel context.CancelFunc
+}
+
+func (k cancelingKeys) Txn(ctx context.Context, req *pb.TxnRequest) (*pb.TxnResponse, error) {
+	resp, err := k.KeyService.Txn(ctx, req)
+	if len(req.Compare) == 0 {
+		k.cancel()
+	}
+	return resp, err
+}
+
+// TestCancellationBeforeTheResponseFreesTheLock cancels a request for a free lock at the last
+// moment at which the member can still withhold the response.
+func TestCancellationBeforeTheResponseFreesTheLock(t *testing.T) {
+	r := openQueueFixture(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	s := lockServer{member: MemberOf(r.member)}
+	s.member.Keys = cancelingKeys{r.member.Keys, cancel}
+	resp, err := s.Lock(ctx, &v3lockpb.LockRequest{Name: []byte("l"), Lease: r.grant(t)})
+	if err == nil {
+		t.Fatalf("the lock was granted: %v", resp)
+	}
+	r.awaitKeys(t, "l/", 0)
+}

@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/client/session"
 	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/singlelock"
 )
 
 // Cluster is a Backend that stores an election in a Kvorum or etcd cluster. It is the same election
@@ -46,7 +47,8 @@ type clusterCandidate struct {
 
 // Campaign implements Backend.
 func (c Cluster) Campaign(ctx context.Context, self Candidate) (Leadership, error) {
-	s, err := session.Open(ctx, c.Client, session.Config{
+	// The session leaves the queue only to rejoin it at once, so a late request does no harm.
+	s, err := session.Open(singlelock.Mark(ctx), c.Client, session.Config{
 		TTL: c.TTL, Notice: c.TTL / 4, RequestTimeout: c.RequestTimeout,
 	})
 	if err != nil {
