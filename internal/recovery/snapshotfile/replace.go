@@ -78,27 +78,38 @@ func keepExisting(path, next string) (*Kept, error) {
 	if fate == replaced {
 		return nil, nil
 	}
-	// The same decision applies to the files that were kept before, which limits their number.
-	name := fmt.Sprintf("%s%s%x", path, keptSuffix, old.cluster)
-	kept := &Kept{File: name, Reason: string(fate)}
-	for n := 2; ; n++ {
-		if _, err := os.Lstat(kept.File); errors.Is(err, os.ErrNotExist) {
-			break
-		} else if err != nil {
-			return nil, err
-		}
-		earlier, err := readPosition(kept.File)
-		if oldErr == nil && decideFate(earlier, err, old) == replaced {
-			break
-		}
-		kept.File = fmt.Sprintf("%s-%d", name, n)
-	}
-	if err := os.Rename(path, kept.File); errors.Is(err, os.ErrNotExist) {
-		return nil, nil // a concurrent save has kept it
-	} else if err != nil {
+	name, err := reserveName(fmt.Sprintf("%s%s%x", path, keptSuffix, old.cluster))
+	if err != nil {
 		return nil, fmt.Errorf("failed to keep the existing file (%s): %w", fate, err)
 	}
-	return kept, nil
+	err = os.Rename(path, name)
+	if errors.Is(err, os.ErrNotExist) { // a concurrent save has kept it
+		return nil, os.Remove(name)
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("failed to keep the existing file (%s): %w", fate, err),
+			os.Remove(name))
+	}
+	return &Kept{File: name, Reason: string(fate)}, nil
+}
+
+// reserveName creates an empty file with the first unused name of base, base-2, base-3 and so on.
+// Creating it keeps a concurrent save from choosing the same name.
+//
+// A file that was kept earlier is never replaced. The same ID and a higher revision do not prove
+// that a snapshot has its writes, because the cluster may have bootstrapped again in between.
+func reserveName(base string) (string, error) {
+	name := base
+	for n := 2; ; n++ {
+		f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		if err == nil {
+			return name, f.Close()
+		}
+		if !errors.Is(err, os.ErrExist) {
+			return "", err
+		}
+		name = fmt.Sprintf("%s-%d", base, n)
+	}
 }
 
 // readPosition reads a snapshot in etcd's format, or a backup of package host.

@@ -38,6 +38,7 @@ func TestDecisionOnAnExistingFile(t *testing.T) {
 	}
 }
 
+// TestSaveKeepsLaterWrites saves a cluster that bootstraps again three times, with the same ID.
 func TestSaveKeepsLaterWrites(t *testing.T) {
 	dir := t.TempDir()
 	for _, step := range []struct {
@@ -45,7 +46,7 @@ func TestSaveKeepsLaterWrites(t *testing.T) {
 		kept string
 	}{
 		{2000, ""}, {3000, ""}, {0, "FILE.kept-0"}, {0, ""},
-		{50, ""}, {1, "FILE.kept-0-2"}, {60, ""}, {2, "FILE.kept-0-2"},
+		{50, ""}, {1, "FILE.kept-0-2"}, {60, ""}, {2, "FILE.kept-0-3"},
 	} {
 		saved, err := Save(streamOf(testSnapshot(t, step.keys), io.EOF),
 			filepath.Join(dir, "FILE"), func(string, ...any) {})
@@ -69,7 +70,9 @@ func TestSaveKeepsLaterWrites(t *testing.T) {
 		}
 		revisions[filepath.Base(file)] = p.revision
 	}
-	want := map[string]int64{"FILE": 3, "FILE.kept-0": 3001, "FILE.kept-0-2": 61}
+	want := map[string]int64{
+		"FILE": 3, "FILE.kept-0": 3001, "FILE.kept-0-2": 51, "FILE.kept-0-3": 61,
+	}
 	if !maps.Equal(revisions, want) {
 		t.Errorf("the revisions are %v, want %v", revisions, want)
 	}
