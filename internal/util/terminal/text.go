@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"golang.org/x/term"
 )
 
 // PrintJSON prints v as one line of JSON.
@@ -41,14 +43,10 @@ func Quote(b []byte) string {
 	return quoted
 }
 
-// Is reports whether w is a terminal or another character device, other than the null device.
+// Is reports whether w is a terminal.
 func Is(w io.Writer) bool {
 	file, ok := Raw(w).(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := file.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0 && file.Name() != os.DevNull
+	return ok && term.IsTerminal(int(file.Fd()))
 }
 
 // Table prints rows in aligned columns that are two spaces apart.
