@@ -149,7 +149,7 @@ func (d *Dir) ClearMarks(id Identity) error {
 	}
 	// The new identity file must have the owner of the old one.
 	chownLike(d.fs, d.join(identityFile), d.home, lockFile)
-	defer chownLike(d.fs, d.join(lockFile), d.home, identityFile)
+	defer chownLike(d.fs, d.join(lockFile), d.home, identityFile, tokenCopyFile)
 	err := errors.Join(d.fs.RemoveAll(d.copyPath()), durable.SyncDir(d.fs, d.LogPath()),
 		d.Write(id))
 	if err != nil || id.LogDir == "" {

@@ -38,7 +38,7 @@ func MoveLog(fs vfs.FS, path, walDir string) (err error) {
 		return err
 	}
 	defer chownLike(fs, path, walDir, logDir)
-	defer chownLike(fs, path, d.home, identityFile)
+	defer chownLike(fs, path, d.home, identityFile, tokenCopyFile)
 	return d.moveLog(&id, walDir)
 }
 
@@ -69,7 +69,8 @@ func (d *Dir) copyLog(id *Identity, from string) error {
 		return err
 	}
 	id.LogToken = cmp.Or(id.LogToken, rand.Text())
-	err := errors.Join(d.Write(*id), durable.MakeDir(d.fs, d.LogPath()))
+	err := errors.Join(d.Write(*id), d.writeTokenCopy(id.LogToken),
+		durable.MakeDir(d.fs, d.LogPath()))
 	if err == nil {
 		err = d.writeOwner(id.LogToken, "")
 	}

@@ -128,6 +128,17 @@ func (p *Pair) observe(fs vfs.FS, hasLog bool) (f pairFacts, err error) {
 	} else if err != nil {
 		return f, err
 	}
+	// Without a disk ID, no member has run with this identity. A salvage may have reconstructed it.
+	lacksOwnersToken := f.token == tokenMissing && p.owner.Token != "" && id.Disk != ""
+	if lacksOwnersToken {
+		wasDropped, err := hasTokenCopy(fs, p.path, p.owner.Token)
+		if err != nil {
+			return f, err
+		}
+		if !wasDropped {
+			f.token = tokenDiffers
+		}
+	}
 	f.owner, err = p.owner.locate(fs, p.path, p.logPath)
 	if err != nil || !hasLog || f.token == tokenMatches || id.Member == 0 {
 		return f, err
@@ -257,6 +268,8 @@ func (d *Dir) RenewPair(id *Identity, addresses string) (original string, err er
 //	write 1    old, new    old
 //	write 2    old, new    new
 //	write 3    new         new
+//
+// The copy of the tokens is only read if an older release has rewritten IDENTITY.
 func (d *Dir) renewToken(id *Identity, current, addresses string) error {
 	next := *id
 	next.LogToken, next.NextLogToken = current, rand.Text()
@@ -264,6 +277,9 @@ func (d *Dir) renewToken(id *Identity, current, addresses string) error {
 		return err
 	}
 	*id = next
+	if err := d.writeTokenCopy(next.LogToken, next.NextLogToken); err != nil {
+		return err
+	}
 	if err := d.writeOwner(next.NextLogToken, addresses); err != nil {
 		return err
 	}

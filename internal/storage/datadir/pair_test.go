@@ -98,6 +98,9 @@ func clone(fs vfs.FS, from, to string) error {
 	return errors.Join(err, durable.SyncAbove(fs, to))
 }
 
+// dropTokens leaves the identity with which a member of release 0.5.0 runs.
+func dropTokens(id *Identity) { id.LogToken, id.NextLogToken, id.Disk = "", "", "disk" }
+
 // pairSteps are the steps of TestR66LogHasOneOwner.
 var pairSteps = map[string]func(fs vfs.FS, args []string) error{
 	"start": func(fs vfs.FS, args []string) error {
@@ -113,7 +116,12 @@ var pairSteps = map[string]func(fs vfs.FS, args []string) error{
 		return durable.Replace(fs, args[0], strings.NewReader("rot"))
 	},
 	"older-release": func(fs vfs.FS, args []string) error {
-		return flat(fs, args[0]).Update(func(id *Identity) { id.LogToken = "" })
+		return flat(fs, args[0]).Update(dropTokens)
+	},
+	"never-paired": func(fs vfs.FS, args []string) error {
+		d := flat(fs, args[0])
+		return errors.Join(d.Update(dropTokens), fs.Remove(d.join(tokenCopyFile)),
+			fs.Remove(fs.PathJoin(args[1], logDir, ownerFile)))
 	},
 	"other-member": func(fs vfs.FS, args []string) error {
 		log, err := raftlog.Create(raftlog.Options{
@@ -150,7 +158,8 @@ var pairSteps = map[string]func(fs vfs.FS, args []string) error{
 // last step may fail. "start DIR WAL elsewhere" uses other addresses.
 func TestR66LogHasOneOwner(t *testing.T) {
 	const kept = "data/.autopilot/set-aside-00010101T000000.000Z"
-	const withoutTokens = "older-release data; rm wal/log/OWNER; "
+	const withoutTokens = "never-paired data wal; "
+	const copyFirst = withoutTokens + "cp data d; start d wal elsewhere; "
 	for _, c := range []struct {
 		script string
 		want   error
@@ -166,7 +175,10 @@ func TestR66LogHasOneOwner(t *testing.T) {
 		{"cp data d; cp wal/log d/log; start data wal; read d; start d - elsewhere", nil},
 		{"cp data d; read d; start data wal", nil},
 		{"older-release data; start data wal; start data wal", nil},
-		{"older-release data; cp data d; start data wal; mv d data; start data wal", nil},
+		{"older-release data; mv data new; start new wal elsewhere", nil},
+		{"older-release data; cp data new; start new wal", nil},
+		{withoutTokens + "mv data new; start new wal elsewhere; start new wal", nil},
+		{withoutTokens + "start data wal; older-release data; start data wal", nil},
 		{"cp data d; start data wal; mv d data; rm wal/log/OWNER; start data wal", nil},
 
 		// Copies.
@@ -180,6 +192,17 @@ func TestR66LogHasOneOwner(t *testing.T) {
 		{"cp data d; start d wal; rm d; start data wal", ErrLogOutOfStep},
 		{"cp data d; start d wal; preflight data wal", ErrForeignLog},
 		{"cp data d; set-aside d wal; verify data wal", nil},
+
+		// Without an owner, the first directory to start takes the log, and locks out the other.
+		{copyFirst + "start data wal", ErrForeignLog},
+		{copyFirst + "start data wal elsewhere", ErrForeignLog},
+		{copyFirst + "rm d; start data wal", ErrLogOutOfStep},
+		{copyFirst + "rm d; preflight data wal", ErrLogOutOfStep},
+		{copyFirst + "rm d; lock data", ErrLogOutOfStep},
+		{copyFirst + "rm d; rm wal/log/OWNER; start data wal", nil},
+		{copyFirst + "mv data d; start d wal elsewhere", ErrLogOutOfStep}, // as in a container
+		{withoutTokens + "cp data d; start data wal; start d wal", ErrForeignLog},
+		{"older-release data; cp data d; start d wal; start data wal", ErrForeignLog},
 
 		// A copy has its own log, and the original is not known.
 		{withoutTokens + "cp data d; cp wal w; lock d w", ErrTwoLogs},
@@ -264,8 +287,12 @@ func afterEachPowerLoss(t *testing.T, fs vfs.FS, change, inspect func(vfs.FS) er
 func TestR66PairSurvivesPowerLoss(t *testing.T) {
 	fs := memberFiles(t, "wal")
 	start := func(fs vfs.FS) error { return startOn(fs, "data", "wal", "") }
+	startAfterRollback := func(fs vfs.FS) error {
+		return errors.Join(pairSteps["older-release"](fs, []string{"data"}), start(fs))
+	}
 	for range 2 { // the first start finds no token
 		afterEachPowerLoss(t, fs, start, start)
+		afterEachPowerLoss(t, fs, start, startAfterRollback)
 		check(t, start(fs))
 	}
 }
