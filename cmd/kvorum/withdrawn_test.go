@@ -36,7 +36,10 @@ func TestUninstalledWithdrawals(t *testing.T) {
 	fails(check, "encrypts new backups for a retired archive key")
 	d.install(exampleHosts...)
 	fails("kvorum check production", "archive-key require a restart") // without the directory
-	for _, host := range exampleHosts {
+	d.stop("a")
+	d.start("a")
+	fails("kvorum check production", "differ in --archive-key")
+	for _, host := range exampleHosts[1:] {
 		d.stop(host)
 		d.start(host)
 	}

@@ -53,8 +53,13 @@ func (c *Config) review(member *server.Server) *health.Review {
 
 	r := &health.Review{Observed: found.Observed, Accepted: c.revocations.accepted()}
 	r.Accepted.ArchiveKeys = archiveKeys(s.Archive)
+	r.Settings = make(map[string]string)
 	if budgetBytes != 0 {
-		r.Settings = map[string]string{"memory-budget": budget.FormatSize(budgetBytes)}
+		r.Settings["memory-budget"] = budget.FormatSize(budgetBytes)
+	}
+	// While a member that has missed a key rotation leads, every member can read the backup.
+	if keys := r.Accepted.ArchiveKeys; len(keys) > 0 {
+		r.Settings["archive-key"] = digest(keys)
 	}
 	return r
 }

@@ -122,8 +122,10 @@ func (r *Recorder) checkLocked(c *Catalog) error {
 	for _, own := range r.fingerprints() {
 		// A locked run that follows a claim of this leader was written by a copy of the group.
 		if strings.Contains(run.owner, own) && !r.claimed {
+			// This member may have the new key, or may not have been restarted with it yet. A
+			// backup with the old key is better than none.
 			r.cfg.Logger.Warn("the archive key has changed; starting a new history with a base "+
-				"snapshot; keep the previous key to restore earlier states",
+				"snapshot; keep both keys, and restart every member with the current key file",
 				"archive", r.cfg.Store.String(), "previous-run", run.number)
 			return nil
 		}

@@ -2,6 +2,7 @@ package place
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -254,12 +255,14 @@ func isOtherKey(err error) bool {
 // maxSiblings bounds the objects that decryptsSiblings reads.
 const maxSiblings = 3
 
-// decryptsSiblings reports whether the keys decrypt the first other objects in the top-level
-// directory of name. To age, a corrupt header looks like a different key. An archive can mix
-// keys, but each directory is one run, which one process writes with one set of keys.
+// decryptsSiblings reports whether the keys decrypt the first other objects in the run of name, or
+// else in its directory. To age, a corrupt header looks like a different key. An archive can mix
+// keys, but one process writes a run, with one set of keys.
 func (s *encryptedStore) decryptsSiblings(ctx context.Context, name string) bool {
+	// The runs of a logical cluster are not at the top level.
+	dir := cmp.Or(runPattern.FindString(name), name[:strings.LastIndexByte(name, '/')+1])
 	stop, tried, decrypts := errors.New("stop"), 0, false
-	_ = s.List(ctx, name[:strings.IndexByte(name, '/')+1], "", func(o archive.Object) error {
+	_ = s.List(ctx, dir, "", func(o archive.Object) error {
 		if o.Name == name {
 			return nil
 		}
