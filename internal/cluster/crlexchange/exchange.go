@@ -26,8 +26,7 @@ const (
 	pollInterval = 500 * time.Millisecond
 	// refreshInterval is the interval between exchanges with a peer while nothing changes.
 	refreshInterval = time.Minute
-	// maxMessageBytes limits a request, a response and the stored file. An entry takes about 50
-	// bytes.
+	// maxMessageBytes limits a request and a response. An entry takes about 50 bytes.
 	maxMessageBytes = 16 << 20
 )
 

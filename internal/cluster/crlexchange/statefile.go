@@ -64,7 +64,8 @@ func (f *stateFile) read() ([]byte, error) {
 		return nil, err
 	}
 	defer file.Close()
-	return io.ReadAll(io.LimitReader(file, maxMessageBytes))
+	// A limit would lift every revocation at a restart. The member has held all of this in memory.
+	return io.ReadAll(file)
 }
 
 // save writes the file unless it is current, or has yet to be loaded.

@@ -35,7 +35,7 @@ type SharedLists struct {
 	mu sync.Mutex
 	// loaded identifies the content of the files that lists reflects.
 	loaded listFiles
-	// Invariant: a CA in loaded has signed each list, and no list covers another.
+	// Invariant: a CA in loaded has signed each list, and none is redundant; see withList.
 	lists []signedList
 	// revoked is the union of lists. version grows whenever they or the CAs change.
 	revoked serials
@@ -151,9 +151,7 @@ func (s *SharedLists) addLocked(lists [][]byte) (anySigned bool) {
 			continue
 		}
 		anySigned = true
-		if !slices.ContainsFunc(s.lists, func(held signedList) bool { return held.covers(list) }) {
-			s.lists = append(slices.DeleteFunc(s.lists, list.covers), list)
-		}
+		s.lists = withList(s.lists, list)
 	}
 	return anySigned
 }

@@ -93,6 +93,40 @@ func TestSharedListsAreMerged(t *testing.T) {
 	expect("with an entry in the member's own list", 3, x, y, z)
 }
 
+// TestListsOfACAThatPrunesDoNotAccumulate adopts lists that each add one entry and omit the oldest.
+func TestListsOfACAThatPrunesDoNotAccumulate(t *testing.T) {
+	const entriesPerList, entries = 10, 30
+	ca := certtest.NewAuthority(t, t.TempDir(), "ca")
+	file := ca.Revoke("shared.crl", true)
+	s := loadShared(t, Options{TrustedCAFile: ca.File}, file)
+	var serials []*big.Int
+	var issued [][]byte
+	for i := range entries {
+		serials = append(serials, big.NewInt(int64(i+1)))
+		list := listOf(t, ca, serials[max(0, len(serials)-entriesPerList):]...)
+		issued = append(issued, list...)
+		s.Adopt(list)
+		if got := len(s.Entries()); got != len(serials) {
+			t.Fatalf("%d of %d entries are in effect", got, len(serials))
+		}
+	}
+	held, version := s.Lists()
+	if len(held) > 2*entries/entriesPerList {
+		t.Errorf("%d lists are held", len(held))
+	}
+
+	// A peer may hold other lists for the same entries. Exchanging them must come to an end.
+	s.Adopt(issued)
+	if _, now := s.Lists(); now != version {
+		t.Error("lists without a new entry were adopted")
+	}
+	peer := loadShared(t, Options{TrustedCAFile: ca.File}, file)
+	peer.Adopt(held)
+	if got := len(peer.Entries()); got != entries {
+		t.Errorf("a peer has received %d of %d entries", got, entries)
+	}
+}
+
 func firstBlock(data []byte) []byte { return pem.EncodeToMemory(blocksOf(data, "")[0]) }
 
 func TestRevocationClosesOnlyItsConnections(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
+	"slices"
 )
 
 // keySerialBytes keeps a KeySerial within the 20 bytes that RFC 5280 allows, including the sign.
@@ -48,18 +49,41 @@ func verifyList(der []byte, cas []*x509.Certificate) (signedList, error) {
 	return signedList{}, errors.New("no trusted CA has signed the revocation list")
 }
 
-// covers reports whether l makes the other list redundant. Lists of different CAs never do, because
-// a rotation removes one of the CAs together with its lists.
-func (l signedList) covers(other signedList) bool {
-	if !l.issuer.Equal(other.issuer) {
-		return false
-	}
-	for serial := range other.revoked {
-		if _, found := l.revoked[serial]; !found {
+// isCoveredBy reports whether the other lists of its CA have all entries of l. Lists of different
+// CAs do not count, because a rotation removes one of the CAs together with its lists.
+func (l signedList) isCoveredBy(others []signedList) bool {
+	sameCA := slices.DeleteFunc(slices.Clone(others), func(other signedList) bool {
+		return !l.issuer.Equal(other.issuer)
+	})
+	for serial := range l.revoked {
+		hasEntry := func(other signedList) bool {
+			_, found := other.revoked[serial]
+			return found
+		}
+		if !slices.ContainsFunc(sameCA, hasEntry) {
 			return false
 		}
 	}
-	return true
+	return len(sameCA) > 0
+}
+
+// withList returns the lists with the entries of one more. Each list of the result has an entry
+// that the others of its CA lack, or is that CA's only list.
+//
+// A CA omits the entries of expired certificates, so no single list may cover an earlier one. The
+// earlier list cannot simply be dropped, because it does not show when a certificate expires.
+func withList(lists []signedList, added signedList) []signedList {
+	if added.isCoveredBy(lists) {
+		return lists
+	}
+	var needed []signedList
+	all := append(lists, added)
+	for i, list := range all {
+		if !list.isCoveredBy(slices.Concat(needed, all[i+1:])) {
+			needed = append(needed, list)
+		}
+	}
+	return needed
 }
 
 // splitLists returns the lists in a PEM file, or the file itself if it is not PEM.
