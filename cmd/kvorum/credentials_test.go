@@ -169,7 +169,7 @@ func (d *credentialDrill) leakDirectory() {
 		d.t.Fatal(err)
 	}
 	d.mustRun("a", "kvorum init prod --rotate-ca trust --rotate-archive-key")
-	d.completeRotation()
+	d.completeRotation("for a retired archive key")
 
 	earlier := d.archiveObjects()
 	d.mustRun("a", "touch restarted")
@@ -192,17 +192,19 @@ func (d *credentialDrill) loseDirectory() {
 		d.mustRun(host, "cp -r /etc/kvorum saved/"+host)
 	}
 	d.mustRun("a", "kvorum init prod --rebuild-from saved --client app --client worker")
-	d.completeRotation()
+	d.completeRotation("from before the rebuild")
 	d.verifyBackups()
 }
 
 // completeRotation installs the files of the step "trust", and performs the other two.
-func (d *credentialDrill) completeRotation() {
+// pending is what "kvorum check production" reports in between.
+func (d *credentialDrill) completeRotation(pending string) {
 	names := []string{"clients/app", "clients/root", "c/root", "c/peer"}
 	former := len(d.credentials)
 	d.install("a")
 	d.await("kvorum status 2>&1 | grep -q 'differ in --peer-trusted-ca-file'")
 	d.install("b", "c")
+	d.await("KVORUM_ADMIN_DIR=prod kvorum check production 2>&1 | grep '" + pending + "'")
 	d.updateWorker()
 	d.checkCredentials()
 

@@ -28,6 +28,8 @@ func Fingerprint(data []byte) string { return fmt.Sprintf("%x", sha256.Sum256(da
 // Accepted. Members that agree with each other can all lack such a change.
 type Withdrawn struct {
 	Revoked, CAs, ArchiveKeys []string
+	// Rebuilt is set if the directory cannot revoke what CAs have issued to clients.
+	Rebuilt bool
 	// Unrevoked names the clients with certificates that are valid while one of CAs is trusted.
 	Unrevoked []string
 	// CurrentCAs has the CAs that the directory still trusts.
@@ -46,9 +48,12 @@ func (w Withdrawn) Check(a Accepted) []Observation {
 		return !found
 	})
 	ca := "it trusts a CA that a rotation has retired"
+	const untilFinish = " until it has the files of --rotate-ca finish"
 	if len(w.Unrevoked) > 0 {
 		ca = "it accepts the earlier certificates of " + strings.Join(w.Unrevoked, ", ") +
-			" until it has the files of --rotate-ca finish"
+			untilFinish
+	} else if w.Rebuilt {
+		ca = "it accepts all client certificates from before the rebuild" + untilFinish
 	}
 	return slices.Concat(
 		when(lacksEntry, StillAccepted, "it accepts revoked certificates"),

@@ -27,6 +27,9 @@ func TestWithdrawn(t *testing.T) {
 	expect(Accepted{Revoked: list("1"), CAs: list("new")}, "revoked certificates")
 	expect(Accepted{Revoked: w.Revoked, ArchiveKeys: list("own leaked")}, "archive key")
 	expect(Accepted{Revoked: w.Revoked, CAs: list("new old")}, "a CA that a rotation has retired")
+	w.Rebuilt = true
+	expect(Accepted{Revoked: w.Revoked, CAs: list("new old")}, "from before the rebuild")
+	expect(Accepted{Revoked: w.Revoked, CAs: list("new")}, "")
 	w.Unrevoked = list("app")
 	expect(Accepted{Revoked: w.Revoked, CAs: list("new old")}, "certificates of app")
 }

@@ -29,7 +29,8 @@ func ReadWithdrawn(dir string) (w health.Withdrawn, _ error) {
 		w.Revoked = append(w.Revoked, string(r.Serial))
 	}
 	w.CAs, w.Unrevoked = d.Rotation.removedCAs(), d.Rotation.Unrevoked
-	if len(w.Unrevoked) > 0 {
+	w.Rebuilt = d.Rotation.Rebuilt
+	if w.Rebuilt {
 		w.CAs = d.Rotation.Retired
 	}
 	for _, name := range authorityNames {
