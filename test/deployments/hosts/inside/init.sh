@@ -54,6 +54,25 @@ step a client
 eval "$(block tls.md 'Client certificates')"
 kvorum get greeting --cert prod/clients/kube-apiserver.crt --key prod/clients/kube-apiserver.key
 
+step a revocation
+kvorum init prod --client app >/dev/null
+cp prod/clients/app.{crt,key} prod/clients/kube-apiserver.{crt,key} ~
+kvorum user add app --no-password
+kvorum user grant-role app root
+# read_as USER MACHINE uses the files that the client was given.
+read_as() { kvorum get greeting --cert ~/"$1.crt" --key ~/"$1.key" --endpoints "127.0.1.$2:2379"; }
+for i in 1 2 3; do prints hello read_as app $i; done
+steps=$(kvorum init prod --remove app)
+prints 'until you install one of the members' echo "$steps"
+prints 'accepts revoked certificates' kvorum check production
+eval "$(grep -m 1 ' scp ' <<<"$steps")"
+eventually kvorum check production
+for i in 1 2 3; do
+	output=$(read_as app $i 2>&1) && false
+	prints 'rejected the client certificate' echo "$output"
+	prints hello read_as kube-apiserver $i
+done
+
 step the wrong machine
 scp -r prod/b 1:
 prints 'already has member a' ssh 1 sh b/install.sh
