@@ -159,7 +159,8 @@ func (d *Dir) ClearMarks(id Identity) error {
 	if err != nil && !errors.Is(err, errCorruptOwner) {
 		return err
 	}
-	return d.renewToken(&id, owner.Token, owner.Addresses)
+	owner.UnpairedBoot = 0 // a salvage may have replaced the log, whose boot numbers start again
+	return d.renewToken(&id, owner)
 }
 
 // RestoreOwner gives the files that root has created during a recovery to the owner of the identity

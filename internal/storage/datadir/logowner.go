@@ -27,6 +27,8 @@ type logOwner struct {
 	DataDir string `json:"dataDir"`
 	// Addresses are those at which its member ran.
 	Addresses string `json:"addresses,omitempty"`
+	// UnpairedBoot is the log's boot number from before it had a token, or 0 if that is unknown.
+	UnpairedBoot uint64 `json:"unpairedBoot,omitempty"`
 }
 
 // errCorruptOwner is returned for an ownerFile that cannot be decoded.
@@ -59,9 +61,9 @@ func readOwner(fs vfs.FS, logPath string) (logOwner, error) {
 	return decodeOwner(file)
 }
 
-// writeOwner durably records d as the owner of its Raft log.
-func (d *Dir) writeOwner(token, addresses string) error {
-	owner := logOwner{Token: token, DataDir: d.path, Addresses: addresses}
+// writeOwner durably records d as the owner of its Raft log. It sets owner.DataDir.
+func (d *Dir) writeOwner(owner logOwner) error {
+	owner.DataDir = d.path
 	if vfs.Root(d.fs) == vfs.Default {
 		abs, err := filepath.Abs(d.path)
 		if err != nil {

@@ -72,7 +72,7 @@ func (d *Dir) copyLog(id *Identity, from string) error {
 	err := errors.Join(d.Write(*id), d.writeTokenCopy(id.LogToken),
 		durable.MakeDir(d.fs, d.LogPath()))
 	if err == nil {
-		err = d.writeOwner(id.LogToken, "")
+		err = d.writeOwner(logOwner{Token: id.LogToken})
 	}
 	if err == nil { // no member has changed the log since an earlier attempt, so this replaces it
 		err = copier{fs: d.fs}.tree(from, d.LogPath())

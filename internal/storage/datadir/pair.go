@@ -131,11 +131,11 @@ func (p *Pair) observe(fs vfs.FS, hasLog bool) (f pairFacts, err error) {
 	// Without a disk ID, no member has run with this identity. A salvage may have reconstructed it.
 	lacksOwnersToken := f.token == tokenMissing && p.owner.Token != "" && id.Disk != ""
 	if lacksOwnersToken {
-		wasDropped, err := hasTokenCopy(fs, p.path, p.owner.Token)
+		fits, err := p.fitsWithoutToken(fs)
 		if err != nil {
 			return f, err
 		}
-		if !wasDropped {
+		if !fits {
 			f.token = tokenDiffers
 		}
 	}
@@ -257,10 +257,18 @@ func (d *Dir) RenewPair(id *Identity, addresses string) (original string, err er
 	} else if err := p.CheckWrite(); err != nil {
 		return "", err
 	}
-	return original, d.renewToken(id, p.owner.Token, addresses)
+	owner := p.owner
+	owner.Addresses = addresses
+	if owner.Token == "" {
+		owner.UnpairedBoot, err = readBoot(d.fs, p.logPath)
+		if err != nil {
+			return "", err
+		}
+	}
+	return original, d.renewToken(id, owner)
 }
 
-// renewToken replaces the token in three writes. current is the log's token. After a power loss
+// renewToken replaces the token in three writes. owner has the log's token. After a power loss
 // between any two writes, the directory still has the token that the log has:
 //
 //	           IDENTITY    OWNER
@@ -270,9 +278,9 @@ func (d *Dir) RenewPair(id *Identity, addresses string) (original string, err er
 //	write 3    new         new
 //
 // The copy of the tokens is only read if an older release has rewritten IDENTITY.
-func (d *Dir) renewToken(id *Identity, current, addresses string) error {
+func (d *Dir) renewToken(id *Identity, owner logOwner) error {
 	next := *id
-	next.LogToken, next.NextLogToken = current, rand.Text()
+	next.LogToken, next.NextLogToken = owner.Token, rand.Text()
 	if err := d.Write(next); err != nil {
 		return err
 	}
@@ -280,7 +288,8 @@ func (d *Dir) renewToken(id *Identity, current, addresses string) error {
 	if err := d.writeTokenCopy(next.LogToken, next.NextLogToken); err != nil {
 		return err
 	}
-	if err := d.writeOwner(next.NextLogToken, addresses); err != nil {
+	owner.Token = next.NextLogToken
+	if err := d.writeOwner(owner); err != nil {
 		return err
 	}
 	next.LogToken, next.NextLogToken = next.NextLogToken, ""

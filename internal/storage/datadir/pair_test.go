@@ -123,6 +123,16 @@ var pairSteps = map[string]func(fs vfs.FS, args []string) error{
 		return errors.Join(d.Update(dropTokens), fs.Remove(d.join(tokenCopyFile)),
 			fs.Remove(fs.PathJoin(args[1], logDir, ownerFile)))
 	},
+	"open-log": func(fs vfs.FS, args []string) error {
+		log, err := raftlog.Open(raftlog.Options{
+			FS: fs, Dir: args[0], Identity: raftlog.Identity{Cluster: 1, Member: 2},
+			SegmentSizeBytes: 4096,
+		})
+		if err != nil {
+			return err
+		}
+		return log.Close()
+	},
 	"other-member": func(fs vfs.FS, args []string) error {
 		log, err := raftlog.Create(raftlog.Options{
 			FS: fs, Dir: args[0], Identity: raftlog.Identity{Cluster: 1, Member: 3},
@@ -159,7 +169,9 @@ var pairSteps = map[string]func(fs vfs.FS, args []string) error{
 func TestR66LogHasOneOwner(t *testing.T) {
 	const kept = "data/.autopilot/set-aside-00010101T000000.000Z"
 	const withoutTokens = "never-paired data wal; "
-	const copyFirst = withoutTokens + "cp data d; start d wal elsewhere; "
+	const copied = withoutTokens + "open-log wal/log; cp data d; "
+	const copyFirst = copied + "start d wal elsewhere; open-log wal/log; "
+	const restoredAfterUpgrade = copied + "cp wal w; start data wal; open-log wal/log; mv d data; "
 	for _, c := range []struct {
 		script string
 		want   error
@@ -178,7 +190,8 @@ func TestR66LogHasOneOwner(t *testing.T) {
 		{"older-release data; mv data new; start new wal elsewhere", nil},
 		{"older-release data; cp data new; start new wal", nil},
 		{withoutTokens + "mv data new; start new wal elsewhere; start new wal", nil},
-		{withoutTokens + "start data wal; older-release data; start data wal", nil},
+		{copied + "start data wal; open-log wal/log; older-release data; start data wal", nil},
+		{restoredAfterUpgrade + "cp w wal; start data wal; start data wal", nil},
 		{"cp data d; start data wal; mv d data; rm wal/log/OWNER; start data wal", nil},
 
 		// Copies.
@@ -201,8 +214,10 @@ func TestR66LogHasOneOwner(t *testing.T) {
 		{copyFirst + "rm d; lock data", ErrLogOutOfStep},
 		{copyFirst + "rm d; rm wal/log/OWNER; start data wal", nil},
 		{copyFirst + "mv data d; start d wal elsewhere", ErrLogOutOfStep}, // as in a container
-		{withoutTokens + "cp data d; start data wal; start d wal", ErrForeignLog},
-		{"older-release data; cp data d; start d wal; start data wal", ErrForeignLog},
+		{copied + "start data wal; open-log wal/log; start d wal", ErrForeignLog},
+		{"older-release data; cp data d; start d wal; open-log wal/log; start data wal",
+			ErrForeignLog},
+		{restoredAfterUpgrade + "start data wal", ErrLogOutOfStep},
 
 		// A copy has its own log, and the original is not known.
 		{withoutTokens + "cp data d; cp wal w; lock d w", ErrTwoLogs},

@@ -86,7 +86,7 @@ func (f pairFacts) decide() Pairing {
 		return OutOfStep
 	case f.token == tokenMissing:
 		// An older release drops the token whenever it writes the identity, as after a rollback.
-		// Pair.observe has checked that the directory had it, if the log has one.
+		// If the log has a token, Pair.fitsWithoutToken has accepted it.
 		return Unrecorded
 	case f.owner == ownerHere:
 		return Paired
