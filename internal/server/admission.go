@@ -57,16 +57,20 @@ func (s *Server) newAdmission() *admission.Cluster {
 
 // newShares returns a guard whose Store is set by assemble.
 func (s *Server) newShares() *shares.Guard {
-	return &shares.Guard{
+	return shares.New(shares.Config{
 		Quota:     func() int64 { return s.Space.Quota() },
 		Autopilot: func() bool { return s.Space.Active() },
+		HasRetention: func() bool {
+			limits := s.Space.Limits()
+			return limits.CompactionPeriod > 0 || limits.CompactionRevisions > 0
+		},
 		// A learner in an etcd cluster is on trial, so it must affect only its own clients.
 		MayCompact: func() bool { return s.Local.Etcd() == nil || !s.Local.IsLearner() },
 		Propose: func(ctx context.Context, req *pb.InternalRaftRequest) error {
 			return s.Requests.Propose(ctx, req)
 		},
 		Logger: s.cfg.Logger,
-	}
+	})
 }
 
 // startAdmission runs the controller. The root's member also connects it to the other machines.

@@ -2,7 +2,6 @@ package shares
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -18,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/internal/server/traffic"
+	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -29,12 +29,6 @@ const (
 	// growthInterval is the minimum time over which growth is averaged, once a member has run that
 	// long. The maximum is twice as long.
 	growthInterval = 5 * time.Minute
-	// The history is halved to make room only while it exceeds minHistoryPercent of the quota.
-	minHistoryPercent = 1
-	// A step of a deletion may enlarge an object by maxDeletionGrowthBytes. If a write cannot be
-	// recognized as one, because the object is encrypted, maxSmallGrowthBytes applies.
-	maxDeletionGrowthBytes = 4 << 10
-	maxSmallGrowthBytes    = 512
 )
 
 // errOverShare looks like a full database to clients, but raises no alarm.
@@ -47,32 +41,51 @@ type Store interface {
 	CompactRevision() int64
 	HistoryBytes() int64
 	Quotas() []store.Quota
+	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
+	Revision() int64
 	RevisionKeeping(keepBytes int64) (int64, error)
 	SampleHistory(n int) (keys []string, bytesEach int64, err error)
 	SizeBytes() int64
 }
 
-// Guard enforces the shares of one member. Its methods are safe for concurrent use.
-type Guard struct {
+// Config holds the parts of a member that a Guard uses.
+type Config struct {
 	Store Store
 	// Quota returns the storage quota, which is negative if there is none.
 	Quota func() int64
 	// Autopilot reports whether autopilot compacts the history as the database nears the quota.
 	Autopilot func() bool
+	// HasRetention reports whether auto-compaction is configured.
+	HasRetention func() bool
 	// MayCompact reports whether this member may call Propose to compact the history.
 	MayCompact func() bool
 	Propose    func(context.Context, *pb.InternalRaftRequest) error
 	Logger     *slog.Logger
+}
+
+// Guard enforces the shares of one member. Its methods are safe for concurrent use.
+type Guard struct {
+	Config
 
 	reserved atomic.Int64          // the cost of the admitted writes that are in flight
 	latest   atomic.Pointer[usage] // nil until the first measurement
-	deciding sync.Mutex            // held while measuring or compacting; acquired before mu
+	// Only a write that needs a measurement or a compaction waits for one. Neither lock is acquired
+	// while the other, or mu, is held.
+	measuring, compacting lock
+
+	steps   deletionSteps
+	settled settledRevision
 
 	mu sync.Mutex // guards the fields below
 	// Growth is measured from baseline, which nextBaseline replaces after growthInterval.
 	baseline, nextBaseline *usage
 	rejections             map[resource]rejections
 	warnedAt               time.Time
+}
+
+// New returns a Guard. Its Store may be set later, but before any method is called.
+func New(cfg Config) *Guard {
+	return &Guard{Config: cfg, measuring: make(lock, 1), compacting: make(lock, 1)}
 }
 
 // rejections describes the rejected writes of a resource.
@@ -84,14 +97,18 @@ type rejections struct {
 // Start is the Guard's supervisor.Component. It does nothing if g is nil.
 func (g *Guard) Start(tasks *supervisor.Supervisor) {
 	if g != nil {
-		tasks.GoEvery(measureInterval, func(context.Context) { g.refresh() })
+		tasks.GoEvery(measureInterval, g.refresh)
 	}
 }
 
 // refresh repeats the measurement if that is due.
-func (g *Guard) refresh() {
-	g.deciding.Lock()
-	defer g.deciding.Unlock()
+func (g *Guard) refresh(ctx context.Context) {
+	g.settled.advance(g.Store.Revision())
+	g.steps.expire()
+	if g.measuring.acquire(ctx) != nil {
+		return
+	}
+	defer g.measuring.release()
 	// A compaction can end a finding, so it does not wait for the pause.
 	if u := g.latest.Load(); u != nil && u.compacted == g.Store.CompactRevision() {
 		age := time.Since(u.at)
@@ -106,6 +123,9 @@ func (g *Guard) refresh() {
 
 func (g *Guard) measureLocked() (*usage, error) {
 	u, err := measure(g.Store)
+	if err == nil && len(u.prefixes) > 0 && g.HasRetention() {
+		u.apiServer, err = g.readAPIServerCompaction(u.compacted)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("failed to measure the Kubernetes resources: %w", err)
 	}
@@ -120,14 +140,26 @@ func (g *Guard) measureLocked() (*usage, error) {
 	return u, nil
 }
 
-// currentLocked returns a measurement whose error is small in relation to the free space.
-func (g *Guard) currentLocked(quota int64) (*usage, error) {
-	u, size := g.latest.Load(), g.Store.SizeBytes()
-	if u == nil || u.compacted != g.Store.CompactRevision() ||
-		size-u.sizeBytes > max((quota-size)/16, quota/1000) {
-		return g.measureLocked()
+// current returns a measurement whose error is small in relation to the free space.
+func (g *Guard) current(ctx context.Context, quota int64) (*usage, error) {
+	isCurrent := func(u *usage) bool {
+		size := g.Store.SizeBytes()
+		return u != nil && u.compacted == g.Store.CompactRevision() &&
+			size-u.sizeBytes <= max((quota-size)/16, quota/1000)
 	}
-	return u, nil
+	if u := g.latest.Load(); isCurrent(u) {
+		return u, nil
+	}
+	arrived := time.Now()
+	if err := g.measuring.acquire(ctx); err != nil {
+		return nil, notSent("failed to wait for the measurement of the Kubernetes resources", err)
+	}
+	defer g.measuring.release()
+	// The writes that have waited share one measurement, however fast the database changes.
+	if u := g.latest.Load(); isCurrent(u) || (u != nil && u.at.After(arrived)) {
+		return u, nil
+	}
+	return g.measureLocked()
 }
 
 // ResourceOf returns the key prefix of the resource that a request puts, or "".
@@ -148,26 +180,41 @@ func (g *Guard) ResourceOf(req proto.Message) (keyPrefix string) {
 // TryReserve is like Reserve, but does not block. If it returns false, Reserve must decide.
 func (g *Guard) TryReserve(costBytes int64) bool {
 	quota, u := g.Quota(), g.latest.Load()
-	size := g.Store.SizeBytes() + g.reserved.Add(costBytes)
 	// An earlier measurement may precede the API server's first write.
 	hasNoKubernetes := u != nil && len(u.prefixes) == 0 && u.sizeBytes >= percent(quota, 90)
-	if quota < 0 || size <= percent(quota, dominantLimit) || hasNoKubernetes {
-		return true
+	_, ok := g.reserveIf(costBytes, func(sizeBytes int64) bool {
+		return quota < 0 || sizeBytes <= percent(quota, dominantLimit) || hasNoKubernetes
+	})
+	return ok
+}
+
+// reserveIf reserves costBytes if the size of the database after the write is allowed. It returns
+// that size, which includes the writes in flight.
+func (g *Guard) reserveIf(costBytes int64, allows func(int64) bool) (sizeBytes int64, ok bool) {
+	for {
+		// A write is applied before it is released, so this order cannot miss one.
+		reserved := g.reserved.Load()
+		sizeBytes = g.Store.SizeBytes() + reserved + costBytes
+		if !allows(sizeBytes) {
+			return sizeBytes, false
+		}
+		if g.reserved.CompareAndSwap(reserved, reserved+costBytes) {
+			return sizeBytes, true
+		}
 	}
-	g.Release(costBytes)
-	return false
 }
 
 // Release ends the reservation of a write that has been applied, or has failed.
 func (g *Guard) Release(costBytes int64) { g.reserved.Add(-costBytes) }
 
-// Reserve admits or rejects a write, and may first compact the history. After a nil result, the
-// caller must call Release. After an error, it must not propose the write.
+// Reserve admits or rejects a write. It may first wait for a measurement or a compaction, until ctx
+// is done. After a nil result, the caller must call Release. After an error, it must not propose
+// the write.
 func (g *Guard) Reserve(ctx context.Context, req proto.Message, costBytes int64) error {
-	g.deciding.Lock()
-	defer g.deciding.Unlock()
+	ctx, cancel := budget.LimitWait(ctx)
+	defer cancel()
 	for quota := g.Quota(); quota > 0; {
-		u, err := g.currentLocked(quota)
+		u, err := g.current(ctx, quota)
 		if err != nil {
 			return err
 		}
@@ -175,41 +222,46 @@ func (g *Guard) Reserve(ctx context.Context, req proto.Message, costBytes int64)
 		if err != nil {
 			return err
 		}
-		size, held := g.Store.SizeBytes()+g.reserved.Load()+costBytes, u.shares[c.resource]
-		if fits(c.limit, quota, size, held.bytes()+costBytes) {
-			break
+		held := u.shares[c.resource]
+		size, ok := g.reserveIf(costBytes, func(sizeBytes int64) bool {
+			return fits(c.limit, quota, sizeBytes, held.bytes()+costBytes)
+		})
+		if ok {
+			g.steps.count(c.steps)
+			return nil
 		}
-		// A flood of updates must not cost the other resources their history. An essential resource
-		// can be dominant only because nothing compacts the history.
-		isFlood := c.limit == dominantLimit && !c.resource.isEssential() && !g.Autopilot()
 		history, minHistory := g.Store.HistoryBytes(), percent(quota, minHistoryPercent)
 		helps := history > minHistory &&
 			fits(c.limit, quota, size-history+minHistory, held.liveBytes+costBytes)
-		if helps && !isFlood && u.isMostlyKubernetes() && g.MayCompact() {
-			compacted, err := g.compact(ctx, history/2)
+		if helps && g.mayCompactFor(c, u) {
+			excess := size - percent(quota, c.limit-headroomPercent)
+			err := g.compact(ctx, u.compacted, max(history-excess, minHistory/2))
 			if err != nil {
-				// The outcome of the compaction may be unknown, but not that of the write.
-				return fmt.Errorf("%w: failed to compact the history: %s", replica.ErrNotSent,
-					err.Error())
+				return notSent("failed to compact the history", err)
 			}
-			if compacted {
-				continue
-			}
+			continue
 		}
 		if c.resource == (resource{}) {
 			break // only the quota itself limits this write
 		}
-		g.noteRejection(c.resource, costBytes)
+		g.noteRejection(c.resource, costBytes, helps)
 		return errOverShare
 	}
 	g.reserved.Add(costBytes)
 	return nil
 }
 
+// notSent returns the error for a write that was not proposed. It does not wrap the cause, because
+// the outcome of a compaction may be unknown, but not that of the write.
+func notSent(problem string, cause error) error {
+	return fmt.Errorf("%w: %s: %s", replica.ErrNotSent, problem, cause.Error())
+}
+
 // claim is the resource that a write is charged to, and the limit that applies.
 type claim struct {
 	resource resource // zero if the write puts no key that has a share
 	limit    int64
+	steps    []string // the keys whose puts use up one of their deletionSteps
 }
 
 // claimOf returns the claim with the lowest limit among the puts of a request.
@@ -227,13 +279,16 @@ func (g *Guard) claimOf(u *usage, req proto.Message) (claim, error) {
 		if !ok || hasOwnQuota(quotas, r, key) {
 			continue
 		}
-		limit, err := g.cleanupLimitOf(r, put)
+		limit, err := g.cleanupLimitOf(u, r, put)
 		if err != nil {
 			return claim{}, err
 		}
+		if limit == cleanupLimit && !r.isEssential() {
+			lowest.steps = append(lowest.steps, key)
+		}
 		limit = max(limit, u.limitOf(r))
 		if limit <= lowest.limit {
-			lowest = claim{r, limit}
+			lowest.resource, lowest.limit = r, limit
 		}
 	}
 	return lowest, nil
@@ -247,57 +302,7 @@ func hasOwnQuota(quotas []store.Quota, r resource, key string) bool {
 	})
 }
 
-// cleanupLimitOf returns the limit of a put that may be a step in the deletion of an object, or 0
-// for any other put. A small update of an essential object counts too, so that a flood of new pods
-// or leases does not stop the others.
-func (g *Guard) cleanupLimitOf(r resource, put *pb.PutRequest) (int64, error) {
-	var maxGrowth int64
-	switch {
-	case store.MayPrepareDeletion(put.Value) && !isEncrypted(put.Value):
-		maxGrowth = maxDeletionGrowthBytes
-	case isEncrypted(put.Value) || r.isEssential():
-		maxGrowth = maxSmallGrowthBytes
-	default:
-		return 0, nil
-	}
-	key := string(put.Key)
-	found, err := g.Store.Children(mvcc.ListRequest{Prefix: key, Delimiter: "\x00", Limit: 1})
-	if err != nil || len(found.Children) == 0 || found.Children[0].Name != key {
-		return 0, err
-	}
-	switch growth := int64(len(put.Value)) - found.Children[0].SizeBytes; {
-	case growth < 0:
-		return shrinkingLimit, nil
-	case growth <= maxGrowth:
-		return cleanupLimit, nil
-	}
-	return 0, nil
-}
-
-func isEncrypted(value []byte) bool {
-	const magic = "k8s:enc:"
-	return len(value) >= len(magic) && string(value[:len(magic)]) == magic
-}
-
-// compact discards all but keepBytes of the history, and reports whether the database shrank.
-// Without it, deleting objects would free no space until the API server's next compaction.
-func (g *Guard) compact(ctx context.Context, keepBytes int64) (bool, error) {
-	revision, err := g.Store.RevisionKeeping(keepBytes)
-	if err != nil || revision == 0 {
-		return false, err
-	}
-	req := &pb.InternalRaftRequest{Compaction: &pb.CompactionRequest{Revision: revision}}
-	switch err := g.Propose(ctx, req); {
-	case errors.Is(err, store.ErrCompacted): // another member was faster
-	case err != nil:
-		return false, err
-	default:
-		g.Logger.Info("compacted the history to keep Kubernetes writable", "revision", revision)
-	}
-	return true, nil
-}
-
-func (g *Guard) noteRejection(r resource, costBytes int64) {
+func (g *Guard) noteRejection(r resource, costBytes int64, compactionHelps bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.rejections == nil || len(g.rejections) >= maxResources {
@@ -307,7 +312,25 @@ func (g *Guard) noteRejection(r resource, costBytes int64) {
 	g.rejections[r] = rejections{g.rejections[r].count + 1, costBytes}
 	if time.Since(g.warnedAt) >= time.Minute {
 		g.warnedAt = time.Now()
+		advice := "delete its objects, or raise the quota"
+		if compactionHelps {
+			advice = "compact the history, or raise the quota"
+		}
 		g.Logger.Warn("database is nearly full; rejecting the writes of a Kubernetes resource",
-			"resource", r.name(), "advice", "delete its objects, or raise the quota")
+			"resource", r.name(), "advice", advice)
 	}
 }
+
+// lock is a mutex whose wait ends with a context. Its capacity must be 1.
+type lock chan struct{}
+
+func (l lock) acquire(ctx context.Context) error {
+	select {
+	case l <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (l lock) release() { <-l }

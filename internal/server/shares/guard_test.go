@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -19,10 +21,12 @@ import (
 )
 
 const (
-	quota    = 4 << 20
-	prefix   = "/tenant.io/a/"
-	reports  = "example.com/reports/"
-	deleting = `{"metadata":{"deletionTimestamp":"2026-01-01T00:00:00Z"}}`
+	quota     = 4 << 20
+	prefix    = "/tenant.io/a/"
+	reports   = "example.com/reports/"
+	encrypted = "k8s:enc:aesgcm:v1:"
+	lease     = "leases/kube-node-lease/a"
+	deleting  = `{"metadata":{"deletionTimestamp":"2026-01-01T00:00:00Z"}}`
 )
 
 // fixture is a guard of a real store, to which it applies the admitted writes.
@@ -43,14 +47,15 @@ func newFixture(t *testing.T) *fixture {
 	}
 	t.Cleanup(func() { _ = s.Close() })
 	f := &fixture{t: t, store: s}
-	f.Guard = &Guard{
+	f.Guard = New(Config{
 		Store: s, Quota: func() int64 { return quota }, Logger: slog.New(slog.DiscardHandler),
 		Autopilot: func() bool { return false }, MayCompact: func() bool { return true },
+		HasRetention: func() bool { return false },
 		Propose: func(_ context.Context, req *pb.InternalRaftRequest) error {
 			f.apply(req.Compaction)
 			return nil
 		},
-	}
+	})
 	return f
 }
 
@@ -58,6 +63,13 @@ func newKubernetes(t *testing.T) *fixture {
 	f := newFixture(t)
 	f.mustPut("prioritylevelconfigurations/catch-all", "")
 	return f
+}
+
+// withKubernetes runs a subtest with a fake clock, because a write may wait for watchGrace.
+func withKubernetes(t *testing.T, name string, test func(*testing.T, *fixture)) {
+	t.Run(name, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) { test(t, newKubernetes(t)) })
+	})
 }
 
 func (f *fixture) apply(req proto.Message) {
@@ -71,10 +83,14 @@ func (f *fixture) apply(req proto.Message) {
 }
 
 func (f *fixture) put(key, value string) error {
-	req := &pb.PutRequest{Key: []byte(prefix + key), Value: []byte(value)}
+	return f.putKey(f.t.Context(), prefix+key, value)
+}
+
+func (f *fixture) putKey(ctx context.Context, key, value string) error {
+	req := &pb.PutRequest{Key: []byte(key), Value: []byte(value)}
 	cost := command.Cost(req)
 	if !f.TryReserve(cost) {
-		if err := f.Reserve(f.t.Context(), req, cost); err != nil {
+		if err := f.Reserve(ctx, req, cost); err != nil {
 			return err
 		}
 	}
@@ -114,9 +130,13 @@ func kib(n int) string { return strings.Repeat("x", n<<10) }
 func TestOnlyTheFloodIsRejected(t *testing.T) {
 	const unlimited = 1 << 30
 	for name, fill := range map[string]func(*fixture){
-		"many objects":  func(f *fixture) { f.flood(unlimited, kib(1), reports) },
-		"large objects": func(f *fixture) { f.flood(unlimited, kib(64), reports) },
-		"updates":       func(f *fixture) { f.flood(1, kib(16), reports) },
+		"many objects":      func(f *fixture) { f.flood(unlimited, kib(1), reports) },
+		"large objects":     func(f *fixture) { f.flood(unlimited, kib(64), reports) },
+		"updates":           func(f *fixture) { f.flood(1, kib(16), reports) },
+		"encrypted updates": func(f *fixture) { f.flood(20, encrypted+kib(16), reports) },
+		"updates of an object that is being deleted": func(f *fixture) {
+			f.flood(1, deleting+kib(16), reports)
+		},
 		"several floods": func(f *fixture) {
 			f.flood(unlimited, kib(8), reports, "a.io/runs/", "configmaps/")
 		},
@@ -132,8 +152,7 @@ func TestOnlyTheFloodIsRejected(t *testing.T) {
 			f.flood(unlimited, kib(8), reports)
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			f := newKubernetes(t)
+		withKubernetes(t, name, func(t *testing.T, f *fixture) {
 			fill(f)
 			if f.usedPercent() < 90 {
 				t.Errorf("the flood was stopped at %d%%", f.usedPercent())
@@ -145,53 +164,114 @@ func TestOnlyTheFloodIsRejected(t *testing.T) {
 				f.mustPut(key, kib(2))
 			}
 			for range 600 { // their history alone would exceed the quota
-				f.mustPut("leases/kube-node-lease/a", kib(1))
+				f.mustPut(lease, kib(1))
 			}
 		})
 	}
 }
 
+// objectStarts has the first bytes of objects that may have a deletion timestamp.
+var objectStarts = map[string]string{"plain": deleting, "encrypted": encrypted}
+
 func TestAllObjectsOfAFloodCanBeMarkedAndDeleted(t *testing.T) {
-	for _, start := range []string{deleting, "k8s:enc:aesgcm:v1:"} {
-		f := newKubernetes(t)
-		f.flood(1000, kib(16), reports)
-		if f.put(reports+"new", start+kib(16)) == nil || f.put(reports+"0", start+kib(32)) == nil {
-			t.Errorf("%s: growth was taken for a deletion", start)
-		}
-		objects := f.Resources()[0].Objects
-		for i := range objects {
-			f.mustPut(fmt.Sprint(reports, i), start+kib(16))
-		}
-		for i := range objects {
-			f.apply(&pb.DeleteRangeRequest{Key: fmt.Append(nil, prefix, reports, i)})
-		}
-		f.apply(&pb.CompactionRequest{Revision: f.store.Revision()})
-		f.mustPut(reports+"new", kib(16))
-		f.refresh()
-		if got := f.Observe(); got != nil {
-			t.Errorf("findings after the cleanup: %v", got)
-		}
+	for name, start := range objectStarts {
+		withKubernetes(t, name, func(t *testing.T, f *fixture) {
+			f.flood(1000, kib(16), reports)
+			if f.put(reports+"new", start+kib(16)) == nil || f.put(reports+"0", start+kib(32)) == nil {
+				t.Errorf("%s: growth was taken for a deletion", start)
+			}
+			objects := f.Resources()[0].Objects
+			for i := range objects {
+				f.mustPut(fmt.Sprint(reports, i), start+kib(16))
+			}
+			for i := range objects {
+				f.apply(&pb.DeleteRangeRequest{Key: fmt.Append(nil, prefix, reports, i)})
+			}
+			f.apply(&pb.CompactionRequest{Revision: f.store.Revision()})
+			f.mustPut(reports+"new", kib(16))
+			f.refresh(t.Context())
+			if got := f.Observe(); got != nil {
+				t.Errorf("findings after the cleanup: %v", got)
+			}
+		})
 	}
 }
 
 // TestFinalizerCanBeRemovedAfterOtherStepsAreRejected covers objects whose deletion timestamps, or
 // whose small encrypted updates, have used up the space for the steps of a deletion.
 func TestFinalizerCanBeRemovedAfterOtherStepsAreRejected(t *testing.T) {
-	for _, start := range []string{deleting, "k8s:enc:aesgcm:v1:"} {
-		f := newKubernetes(t)
-		f.flood(2000, kib(4), reports)
-		marked := start + kib(4) + strings.Repeat("f", 400)
-		objects := 0
-		for f.put(fmt.Sprint(reports, objects), marked) == nil {
-			objects++
+	for name, start := range objectStarts {
+		withKubernetes(t, name, func(t *testing.T, f *fixture) {
+			f.flood(2000, kib(4), reports)
+			marked := start + kib(4) + strings.Repeat("f", 400)
+			objects := 0
+			for f.put(fmt.Sprint(reports, objects), marked) == nil {
+				objects++
+			}
+			if f.usedPercent() < cleanupLimit-1 {
+				t.Fatalf("%s: %d objects were marked at %d%%", start, objects, f.usedPercent())
+			}
+			for i := range objects {
+				f.mustPut(fmt.Sprint(reports, i), marked[:len(marked)-20])
+			}
+			f.mustPut("pods/a/b", kib(2))
+		})
+	}
+}
+
+// TestEncryptedUpdatesOfAnySizeEnd covers updates that look like the steps of a deletion.
+func TestEncryptedUpdatesOfAnySizeEnd(t *testing.T) {
+	withKubernetes(t, "growing and shrinking", func(t *testing.T, f *fixture) {
+		object := encrypted + kib(16)
+		f.flood(1000, object, reports)
+		admitted := 0
+		for i := range 100 {
+			if f.put(reports+"0", object+strings.Repeat("x", (i+1)%2*100)) == nil {
+				admitted++
+			}
 		}
-		if f.usedPercent() < cleanupLimit-1 {
-			t.Fatalf("%s: %d objects were marked at %d%%", start, objects, f.usedPercent())
+		if admitted < 2*maxGrowingSteps || admitted > 3*maxGrowingSteps {
+			t.Errorf("%d updates were admitted", admitted)
 		}
-		for i := range objects {
-			f.mustPut(fmt.Sprint(reports, i), marked[:len(marked)-20])
-		}
-		f.mustPut("pods/a/b", kib(2))
+		time.Sleep(stepsInterval)
+		f.refresh(t.Context())
+		f.mustPut(reports+"0", object+strings.Repeat("x", 100))
+	})
+	for name, objects := range map[string]int{"much history": 3, "many objects": 1000} {
+		withKubernetes(t, name, func(t *testing.T, f *fixture) {
+			object := encrypted + kib(16)
+			f.flood(objects, object, reports)
+			f.flood(3, object, reports)
+			if f.store.CompactRevision() > 0 {
+				t.Error("the flood was compacted")
+			}
+			f.mustPut(reports+"0", object+strings.Repeat("t", minTimestampBytes))
+		})
+	}
+}
+
+func TestOneResourceCanUse90Percent(t *testing.T) {
+	for _, r := range []string{reports, "secrets/a/", "pods/a/", "events/a/"} {
+		withKubernetes(t, r, func(t *testing.T, f *fixture) {
+			for i := range quota*90/100/(16<<10) + 1 {
+				f.mustPut(fmt.Sprint(r, i), kib(16))
+			}
+			f.mustPut(r+"0", kib(16))
+		})
+	}
+}
+
+func TestOtherKeysAreLimitedOnlyByTheQuota(t *testing.T) {
+	for name, objects := range map[string]int{"new keys": 1000, "updates": 1} {
+		withKubernetes(t, name, func(t *testing.T, f *fixture) {
+			for i := 0; f.usedPercent() < 100; i++ {
+				err := f.putKey(t.Context(), fmt.Sprint("/app/", i%objects), kib(16))
+				if err != nil || f.store.CompactRevision() > 0 {
+					t.Fatalf("at %d%%: %v, compacted at %d", f.usedPercent(), err,
+						f.store.CompactRevision())
+				}
+			}
+		})
 	}
 }
 
@@ -240,7 +320,7 @@ func TestKeysWithoutAShare(t *testing.T) {
 
 func TestResourceIsReportedBeforeItIsRejected(t *testing.T) {
 	f := newKubernetes(t)
-	f.refresh()
+	f.refresh(t.Context())
 	f.mustPut(reports+"0", kib(1024))
 	if _, err := f.measureLocked(); err != nil {
 		t.Fatal(err)

@@ -31,6 +31,7 @@ type usage struct {
 	sizeBytes, compacted int64
 	prefixes             prefixes
 	shares               map[resource]share
+	apiServer            apiServerCompaction
 	// otherBytes is the space of the keys that are not Kubernetes', and of all tombstones.
 	otherBytes int64
 	// largestBytes is the highest of all shares and otherBytes. largestOrdinaryBytes is the highest
