@@ -17,7 +17,8 @@ import (
 // History cannot be recovered, so the member discards only the oldest, and little more than needed.
 
 const (
-	// The history is compacted only while it exceeds minHistoryPercent of the quota.
+	// The history is compacted only while it exceeds minHistoryPercent of the quota. Below that, a
+	// compaction discards at most half of it.
 	minHistoryPercent = 1
 	// A compaction ends headroomPercent below the limit of the write that needs it. For the limits
 	// above dominantLimit, that leaves the flood rejected, so it cannot take the freed space.
@@ -32,6 +33,15 @@ const (
 	compactRevisionKey = "compact_rev_key"
 	apiServerSilence   = 15 * time.Minute
 )
+
+// minHistoryFor returns the size up to which the history is not compacted for a write.
+func minHistoryFor(c claim, quotaBytes int64) int64 {
+	if c.resource.isEssential() && c.limit > dominantLimit {
+		// Leases must continue even if current objects have taken most of their reserve.
+		return percent(quotaBytes, minHistoryPercent) / 10
+	}
+	return percent(quotaBytes, minHistoryPercent)
+}
 
 // mayCompactFor reports whether history may be discarded to admit a write.
 func (g *Guard) mayCompactFor(c claim, u *usage) bool {

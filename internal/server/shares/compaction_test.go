@@ -77,6 +77,15 @@ func TestCompactionDiscardsOnlyWhatIsNeeded(t *testing.T) {
 	})
 }
 
+func TestLeasesContinueWithLittleReserve(t *testing.T) {
+	withKubernetes(t, "98%", func(t *testing.T, f *fixture) {
+		f.apply(&pb.PutRequest{Key: []byte(prefix + reports + "0"), Value: []byte(kib(4000))})
+		for range 100 {
+			f.mustPut(lease, kib(1))
+		}
+	})
+}
+
 func TestRecentRevisionsAreNotCompacted(t *testing.T) {
 	withKubernetes(t, "renewals", func(t *testing.T, f *fixture) {
 		f.flood(1000, kib(16), reports)

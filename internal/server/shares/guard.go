@@ -230,13 +230,13 @@ func (g *Guard) Reserve(ctx context.Context, req proto.Message, costBytes int64)
 			g.steps.count(c.steps)
 			return nil
 		}
-		history, minHistory := g.Store.HistoryBytes(), percent(quota, minHistoryPercent)
+		history, minHistory := g.Store.HistoryBytes(), minHistoryFor(c, quota)
 		helps := history > minHistory &&
 			fits(c.limit, quota, size-history+minHistory, held.liveBytes+costBytes)
 		if helps && g.mayCompactFor(c, u) {
 			excess := size - percent(quota, c.limit-headroomPercent)
-			err := g.compact(ctx, u.compacted, max(history-excess, minHistory/2))
-			if err != nil {
+			keep := max(history-excess, min(history, percent(quota, minHistoryPercent))/2)
+			if err := g.compact(ctx, u.compacted, keep); err != nil {
 				return notSent("failed to compact the history", err)
 			}
 			continue
@@ -312,7 +312,8 @@ func (g *Guard) noteRejection(r resource, costBytes int64, compactionHelps bool)
 	g.rejections[r] = rejections{g.rejections[r].count + 1, costBytes}
 	if time.Since(g.warnedAt) >= time.Minute {
 		g.warnedAt = time.Now()
-		advice := "delete its objects, or raise the quota"
+		// The rejected resource may be a victim of the one that fills the database.
+		advice := `run "kvorum status" to find the cause, or raise the quota`
 		if compactionHelps {
 			advice = "compact the history, or raise the quota"
 		}

@@ -334,6 +334,21 @@ func TestResourceIsReportedBeforeItIsRejected(t *testing.T) {
 	}
 }
 
+func TestFindingDoesNotBlameAVictim(t *testing.T) {
+	for key, want := range map[string]string{
+		prefix + reports + "0": `"reports.example.com" holds`, "/app/a": "other keys fill",
+	} {
+		f := newKubernetes(t)
+		f.mustPut(lease, kib(1))
+		f.apply(&pb.PutRequest{Key: []byte(key), Value: make([]byte, quota)})
+		err := f.put(lease, kib(1))
+		got := f.Observe()
+		if err == nil || len(got) != 1 || !strings.Contains(got[0].Detail, want) {
+			t.Errorf("%s: renewal: %v, findings: %v", key, err, got)
+		}
+	}
+}
+
 func TestResourceNames(t *testing.T) {
 	var p prefixes
 	for _, key := range []string{

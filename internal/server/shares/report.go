@@ -69,8 +69,8 @@ func (g *Guard) Resources() (all []Resource) {
 	return all
 }
 
-// Observe reports the largest resource that is rejected, or else the one that soon will be. g may
-// be nil.
+// Observe reports the resource that fills the database, once writes are rejected or soon will be. g
+// may be nil.
 func (g *Guard) Observe() []health.Observation {
 	all := g.Resources()
 	if len(all) == 0 || g.Quota() < 0 {
@@ -80,21 +80,28 @@ func (g *Guard) Observe() []health.Observation {
 	if g.Autopilot() { // it lets the history grow on purpose
 		size -= g.Store.HistoryBytes()
 	}
-	code, i := health.ResourceRejected, slices.IndexFunc(all, func(r Resource) bool {
-		return r.Rejecting
-	})
-	if i < 0 {
-		code, i = health.ResourceGrowing, slices.IndexFunc(all, func(r Resource) bool {
-			forecast := size + int64(r.GrowthBytesPerSecond*forecastTime.Seconds())
-			return (r.isDominant && size >= percent(quota, warnPercent)) ||
-				(r.Bytes >= percent(quota, forecastPercent) && r.GrowthBytesPerSecond > 0 &&
-					forecast >= percent(quota, dominantLimit))
-		})
+	if i := slices.IndexFunc(all, func(r Resource) bool { return r.Rejecting }); i >= 0 {
+		// The remedy is to delete objects, so the finding must not blame a victim. A dominant
+		// resource has the lowest limit, so it is rejected too, even if nothing writes it now.
+		detail := all[i].describe(quota)
+		switch cause := slices.IndexFunc(all, func(r Resource) bool { return r.isDominant }); {
+		case cause < 0:
+			detail += "; other keys fill the database, so delete those instead"
+		case !all[i].isDominant:
+			detail = all[cause].describe(quota)
+		}
+		return []health.Observation{{Code: health.ResourceRejected, Detail: detail}}
 	}
-	if i < 0 {
-		return nil
+	for _, r := range all {
+		forecast := size + int64(r.GrowthBytesPerSecond*forecastTime.Seconds())
+		isLarge := r.isDominant && size >= percent(quota, warnPercent)
+		growsFast := r.Bytes >= percent(quota, forecastPercent) && r.GrowthBytesPerSecond > 0 &&
+			forecast >= percent(quota, dominantLimit)
+		if isLarge || growsFast {
+			return []health.Observation{{Code: health.ResourceGrowing, Detail: r.describe(quota)}}
+		}
 	}
-	return []health.Observation{{Code: code, Detail: all[i].describe(quota)}}
+	return nil
 }
 
 func (r Resource) describe(quotaBytes int64) string {
