@@ -44,7 +44,10 @@ func minHistoryFor(c claim, quotaBytes int64) int64 {
 }
 
 // mayCompactFor reports whether history may be discarded to admit a write.
-func (g *Guard) mayCompactFor(c claim, u *usage) bool {
+func (g *Guard) mayCompactFor(c claim, u *usage, quotaBytes int64) bool {
+	own := u.shares[c.resource].historyBytes
+	fillsHistory := own > g.Store.HistoryBytes()/2 &&
+		own > percent(quotaBytes, ordinaryLimit-dominantLimit)
 	switch {
 	case !g.MayCompact():
 		return false
@@ -57,6 +60,10 @@ func (g *Guard) mayCompactFor(c claim, u *usage) bool {
 	case c.limit == dominantLimit && !c.resource.isEssential():
 		// A flood of updates must not cost the other resources their history. An essential resource
 		// can be dominant only because nothing compacts the history.
+		return false
+	case c.limit == ordinaryLimit && fillsHistory:
+		// Beside a larger resource, compactions would keep a flood of updates from ever becoming
+		// dominant.
 		return false
 	case g.HasRetention():
 		// The operator has asked for this history, unless an API server discards it anyway.

@@ -36,8 +36,10 @@ func TestRetentionIsKeptUnlessItIsOverridden(t *testing.T) {
 		prepare  func(*fixture)
 		compacts bool
 	}{
-		"retention alone":     {func(*fixture) {}, false},
-		"autopilot":           {func(f *fixture) { f.Autopilot = func() bool { return true } }, true},
+		"retention alone": {func(*fixture) {}, false},
+		"autopilot": {func(f *fixture) {
+			f.Autopilot = func() bool { return true }
+		}, true},
 		"API server compacts": {func(f *fixture) { f.compactAsAPIServer(2) }, true},
 		"API server has stopped": {func(f *fixture) {
 			f.compactAsAPIServer(2)

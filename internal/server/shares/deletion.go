@@ -2,11 +2,13 @@ package shares
 
 import (
 	"bytes"
+	"context"
 	"hash/maphash"
 	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -42,20 +44,24 @@ const (
 func (g *Guard) cleanupLimitOf(u *usage, r resource, put *pb.PutRequest) (int64, error) {
 	isEncrypted := bytes.HasPrefix(put.Value, []byte("k8s:enc:"))
 	hasTimestamp := !isEncrypted && store.MayPrepareDeletion(put.Value)
-	if !isEncrypted && !hasTimestamp && !r.isEssential() {
-		return 0, nil
-	}
 	key := string(put.Key)
 	found, err := g.Store.Children(mvcc.ListRequest{Prefix: key, Delimiter: "\x00", Limit: 1})
 	if err != nil || len(found.Children) == 0 || found.Children[0].Name != key {
 		return 0, err
+	}
+	growth := int64(len(put.Value)) - found.Children[0].SizeBytes
+	if !isEncrypted && !hasTimestamp && !r.isEssential() {
+		if growth >= 0 {
+			return 0, nil
+		}
+		return g.finalizerLimitOf(put)
 	}
 	maxGrowth := int64(maxSmallGrowthBytes)
 	if hasTimestamp {
 		maxGrowth = maxDeletionGrowthBytes
 	}
 	var maxSteps uint8
-	switch growth, held := int64(len(put.Value))-found.Children[0].SizeBytes, u.shares[r]; {
+	switch held := u.shares[r]; {
 	case growth < 0:
 		// An object cannot shrink forever, so these steps need no count.
 		return shrinkingLimit, nil
@@ -79,6 +85,55 @@ func (g *Guard) cleanupLimitOf(u *usage, r resource, put *pb.PutRequest) (int64,
 		return 0, nil
 	}
 	return cleanupLimit, nil
+}
+
+// finalizerLimitOf is cleanupLimitOf for a put that shrinks an object without a timestamp. An
+// operator may remove a finalizer first. An API server also sends such a put if its cache does not
+// have the timestamp yet, and repeats it only after the comparison has failed.
+func (g *Guard) finalizerLimitOf(put *pb.PutRequest) (int64, error) {
+	// The request's own context would charge the value to its response.
+	old, err := g.Store.Range(context.Background(), &pb.RangeRequest{Key: put.Key})
+	if err != nil || len(old.Kvs) == 0 {
+		return 0, err
+	}
+	if finalizerBytes(put.Value) < finalizerBytes(old.Kvs[0].Value) {
+		return shrinkingLimit, nil
+	}
+	return 0, nil
+}
+
+// finalizerBytes returns the size of the finalizers of an object in JSON or protobuf.
+func finalizerBytes(object []byte) int {
+	envelope, isProtobuf := bytes.CutPrefix(object, []byte("k8s\x00"))
+	if !isProtobuf {
+		_, rest, _ := bytes.Cut(object, []byte(`"finalizers":[`))
+		return max(bytes.IndexByte(rest, ']'), 0)
+	}
+	const raw, metadata, finalizers = 2, 1, 14
+	return fieldBytes(envelope, raw, metadata, finalizers)
+}
+
+// fieldBytes returns the total size of the values at a path of length-delimited protobuf fields.
+func fieldBytes(message []byte, path ...protowire.Number) (total int) {
+	if len(path) == 0 {
+		return len(message)
+	}
+	for {
+		number, kind, n := protowire.ConsumeTag(message)
+		if n < 0 || kind == protowire.StartGroupType {
+			return total
+		}
+		message = message[n:]
+		if number == path[0] && kind == protowire.BytesType {
+			value, _ := protowire.ConsumeBytes(message)
+			total += fieldBytes(value, path[1:]...)
+		}
+		n = protowire.ConsumeFieldValue(number, kind, message)
+		if n < 0 {
+			return total
+		}
+		message = message[n:]
+	}
 }
 
 // deletionSteps counts the steps that this member has admitted for each object. It is safe for

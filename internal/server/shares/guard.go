@@ -233,7 +233,7 @@ func (g *Guard) Reserve(ctx context.Context, req proto.Message, costBytes int64)
 		history, minHistory := g.Store.HistoryBytes(), minHistoryFor(c, quota)
 		helps := history > minHistory &&
 			fits(c.limit, quota, size-history+minHistory, held.liveBytes+costBytes)
-		if helps && g.mayCompactFor(c, u) {
+		if helps && g.mayCompactFor(c, u, quota) {
 			excess := size - percent(quota, c.limit-headroomPercent)
 			keep := max(history-excess, min(history, percent(quota, minHistoryPercent))/2)
 			if err := g.compact(ctx, u.compacted, keep); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
@@ -145,6 +146,15 @@ func TestOnlyTheFloodIsRejected(t *testing.T) {
 				f.flood(unlimited, kib(8), r)
 			}
 		},
+		"updates beside many objects": func(f *fixture) {
+			for i := range 200 {
+				f.mustPut(fmt.Sprint("a.io/runs/", i), kib(16))
+			}
+			f.flood(1, kib(8), reports)
+			if f.store.CompactRevision() > 0 {
+				f.t.Error("the flood was compacted")
+			}
+		},
 		"beside more pods": func(f *fixture) {
 			for i := range 150 {
 				f.mustPut(fmt.Sprint("pods/large/", i), kib(16))
@@ -177,7 +187,8 @@ func TestAllObjectsOfAFloodCanBeMarkedAndDeleted(t *testing.T) {
 	for name, start := range objectStarts {
 		withKubernetes(t, name, func(t *testing.T, f *fixture) {
 			f.flood(1000, kib(16), reports)
-			if f.put(reports+"new", start+kib(16)) == nil || f.put(reports+"0", start+kib(32)) == nil {
+			if f.put(reports+"new", start+kib(16)) == nil ||
+				f.put(reports+"0", start+kib(32)) == nil {
 				t.Errorf("%s: growth was taken for a deletion", start)
 			}
 			objects := f.Resources()[0].Objects
@@ -217,6 +228,46 @@ func TestFinalizerCanBeRemovedAfterOtherStepsAreRejected(t *testing.T) {
 			f.mustPut("pods/a/b", kib(2))
 		})
 	}
+}
+
+// objectEncoders return an object with some finalizers, and some other bytes.
+var objectEncoders = map[string]func(finalizers, otherBytes int) string{
+	"JSON": func(finalizers, otherBytes int) string {
+		return `{"metadata":{"finalizers":[` + strings.Repeat(`"a.io/b",`, finalizers) +
+			`]},"a":"` + strings.Repeat("x", otherBytes) + `"}`
+	},
+	"protobuf": func(finalizers, otherBytes int) string {
+		field := func(number protowire.Number, value string) string {
+			tag := protowire.AppendTag(nil, number, protowire.BytesType)
+			return string(protowire.AppendString(tag, value))
+		}
+		metadata := field(1, "name") + strings.Repeat(field(14, "a.io/b"), finalizers)
+		return "k8s\x00" + field(2, field(1, metadata)+field(2, strings.Repeat("x", otherBytes)))
+	},
+}
+
+func TestFinalizerCanBeRemovedWithoutATimestamp(t *testing.T) {
+	for name, encode := range objectEncoders {
+		withKubernetes(t, name, func(t *testing.T, f *fixture) {
+			f.flood(1000, encode(2, 16_000), reports)
+			f.mustPut(reports+"0", encode(1, 16_000))
+			f.mustPut(reports+"0", encode(0, 16_000))
+			if f.put(reports+"1", encode(2, 15_900)) == nil {
+				t.Error("another update was taken for the removal of a finalizer")
+			}
+		})
+	}
+}
+
+func FuzzFinalizerBytes(f *testing.F) {
+	for _, encode := range objectEncoders {
+		f.Add([]byte(encode(2, 10)))
+	}
+	f.Fuzz(func(t *testing.T, object []byte) {
+		if n := finalizerBytes(object); n < 0 || n > len(object) {
+			t.Errorf("%d bytes of finalizers in %q", n, object)
+		}
+	})
 }
 
 // TestEncryptedUpdatesOfAnySizeEnd covers updates that look like the steps of a deletion.
