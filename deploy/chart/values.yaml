@@ -32,8 +32,8 @@ groups: []
 autopilot: auto
 
 # Whether one Kubernetes resource is kept from filling the store: true, false or auto. With auto,
-# "helm install" turns it on unless the volumes exist, an upgrade keeps the setting, and
-# "helm template" leaves it off.
+# it is on in a new cluster, and an existing cluster keeps its setting. "helm template" and Argo CD
+# cannot tell them apart and always turn it off, so set true there.
 kubernetesShares: auto
 
 # Flags for kvorum serve. See docs/reference/configuration.md.

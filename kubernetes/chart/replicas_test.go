@@ -33,6 +33,10 @@ func (l live) Get(
 	return &unstructured.Unstructured{Object: l.object}, nil
 }
 
+func (live) List(context.Context, metav1.ListOptions) (*unstructured.UnstructuredList, error) {
+	return &unstructured.UnstructuredList{Object: map[string]any{"kind": "List"}}, nil
+}
+
 // TestUpgradeAfterScale checks that an upgrade preserves a count set by kubectl scale unless the
 // replicas value has changed.
 func TestUpgradeAfterScale(t *testing.T) {

@@ -25,7 +25,7 @@ even that of a list, so the cluster may be an existing one. So is one whose volu
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "kvorum.name" .) }}
 {{- if kindIs "bool" .Values.kubernetesShares }}{{ .Values.kubernetesShares }}
 {{- else if $set }}{{ contains "KVORUM_KUBERNETES_SHARES" (toJson (dig "spec" "template" "spec" "containers" (list) $set)) }}
-{{- else if .Release.IsInstall }}
+{{- else }}
 {{- $claim := printf "%s-%s-0" (include "kvorum.volume" .) (include "kvorum.name" .) }}
 {{- if not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $claim) }}
 {{- not (empty (lookup "apps/v1" "StatefulSet" .Release.Namespace "")) }}
