@@ -90,7 +90,9 @@ export function table(headings, rows) {
           { key },
           h('th', { scope: 'row' }, first),
           rest.map((cell, i) =>
-            h('td', null, headings[i + 1] ? cell : h('div', { class: 'actions' }, cell)),
+            headings[i + 1]
+              ? h('td', { 'data-heading': headings[i + 1] }, cell)
+              : h('td', null, h('div', { class: 'actions' }, cell)),
           ),
         ),
       ),

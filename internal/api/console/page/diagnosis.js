@@ -270,10 +270,8 @@ export function verdict(view, problems) {
   }
   const leader = view.members.find((m) => m.role === 'leader');
   const count = view.members.length;
-  const healthy =
-    count === 1
-      ? 'The single member is healthy.'
-      : `All ${count} members are healthy; ${leader ? `${nameOf(leader)} is the leader` : 'there is no leader'}.`;
+  if (count === 1) return problems[0]?.text ?? 'The single member is healthy.';
+  const healthy = `All ${count} members are healthy; ${leader ? `${nameOf(leader)} is the leader` : 'there is no leader'}.`;
   return problems.length === 0
     ? healthy
     : `${leader ? `${nameOf(leader)} is the leader of` : 'There is no leader among the'} ${count} members. ${problems[0].text}`;

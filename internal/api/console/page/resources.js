@@ -26,27 +26,56 @@ const maxRows = 20;
 export const readResources = async () =>
   connection.view && connection.read('/console/v1/resources');
 
+const headings = ['Resource', 'Share of quota', 'Objects', 'Size', 'History', 'Growth'];
+
 /** @param {ResourceList | null} list */
 export function renderResources(list) {
   if (!list?.resources.length) return null;
-  const rows = list.resources.slice(0, maxRows).map((r) => ({
+  const { resources, quota_bytes: quota } = list;
+  const rows = resources.slice(0, maxRows).map((r) => ({
     key: r.prefix,
     cells: [
       [
-        h('bdi', { class: 'name', title: r.prefix }, r.name),
-        r.rejecting && h('span', { class: 'bad' }, ' rejecting writes'),
+        h('bdi', { class: 'name' }, r.name),
+        r.rejecting && [' ', h('span', { class: 'bad' }, 'rejecting writes')],
+        // Several API servers can have the same resource.
+        resources.some((other) => other !== r && other.name === r.name) &&
+          h('small', null, h('bdi', null, r.prefix)),
       ],
+      quota ? renderShare(r, quota) : 'no quota',
       r.objects.toLocaleString('en-US'),
       bytes(r.bytes),
       bytes(r.history_bytes),
-      list.quota_bytes ? `${((100 * r.bytes) / list.quota_bytes).toFixed(1)}%` : 'no quota',
-      r.growth_bytes_per_second > 0 ? bytes(Math.round(60 * r.growth_bytes_per_second)) : 'none',
+      r.growth_bytes_per_second > 0
+        ? `${bytes(Math.round(60 * r.growth_bytes_per_second))}/min`
+        : 'none',
     ],
   }));
   return h(
     'section',
-    { class: 'panel', key: 'resources' },
+    { class: 'panel resources', key: 'resources' },
     heading('Space by Kubernetes resource'),
-    table(['Resource', 'Objects', 'Size', 'History', 'Share of quota', 'Growth per minute'], rows),
+    table(headings, rows),
+    h(
+      'p',
+      { class: 'note' },
+      resources.length > maxRows && `These are the ${maxRows} largest of ${resources.length}. `,
+      'The size includes the history, which the next compactions free.',
+    ),
+  );
+}
+
+/**
+ * @param {Resource} r
+ * @param {number} quota
+ */
+function renderShare(r, quota) {
+  const percent = (100 * r.bytes) / quota;
+  const bar = h('i', { style: { width: `${Math.min(100, percent)}%` } });
+  return h(
+    'span',
+    { class: r.rejecting ? 'usage bad' : 'usage' },
+    h('i', { 'aria-hidden': 'true' }, bar),
+    `${percent.toFixed(1)}%`,
   );
 }
