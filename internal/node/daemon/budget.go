@@ -32,7 +32,8 @@ type budgetSource struct {
 	maxRequestBytes int
 	log             *slog.Logger
 
-	limit int64 // the container's last known limit, or 0
+	cgroup budget.Cgroup
+	limit  int64 // the container's last known limit, or 0
 }
 
 func newBudgetSource(flags *config.Config, maxRequestBytes int, log *slog.Logger) *budgetSource {
@@ -45,7 +46,7 @@ func newBudgetSource(flags *config.Config, maxRequestBytes int, log *slog.Logger
 // first reads the container's limit, and returns the memory budget, or 0 for none.
 func (s *budgetSource) first() int64 {
 	var err error
-	s.limit, err = budget.CgroupLimit(s.root)
+	s.limit, err = s.cgroup.Limit(s.root)
 	if err != nil && s.requested == config.MemoryBudgetAuto {
 		s.log.Warn("failed to determine the container's memory limit; running without a memory "+
 			"budget", "error", err, "advice", "set --memory-budget to a size, or to off")
@@ -83,7 +84,7 @@ func (s *budgetSource) choose() int64 {
 
 // poll returns the new budget if the container's limit has changed.
 func (s *budgetSource) poll() (total int64, changed bool) {
-	limit, err := budget.CgroupLimit(s.root)
+	limit, err := s.cgroup.Limit(s.root)
 	// A failed read does not show that the limit is gone.
 	if err != nil || limit == s.limit {
 		return 0, false

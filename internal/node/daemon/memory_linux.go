@@ -5,16 +5,31 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync"
 
 	"golang.org/x/sys/unix"
 )
 
+// openStatm returns a descriptor that stays open, because opening the file would cost more than
+// reading it, and an idle member reads it several times a second.
+var openStatm = sync.OnceValues(func() (int, error) {
+	return unix.Open("/proc/self/statm", unix.O_RDONLY|unix.O_CLOEXEC, 0)
+})
+
 // residentBytes returns the resident memory of the process that is anonymous, and that is backed by
 // files. Both are 0 if /proc is not mounted.
 func residentBytes() (anonymous, files int64) {
+	fd, err := openStatm()
+	if err != nil {
+		return 0, 0
+	}
+	var text [128]byte // enough for the first three numbers
+	n, err := unix.Pread(fd, text[:], 0)
+	if err != nil {
+		return 0, 0
+	}
 	var size, resident, shared int64
-	text, _ := os.ReadFile("/proc/self/statm")
-	if _, err := fmt.Sscan(string(text), &size, &resident, &shared); err != nil {
+	if _, err := fmt.Sscan(string(text[:n]), &size, &resident, &shared); err != nil {
 		return 0, 0
 	}
 	page := int64(os.Getpagesize())

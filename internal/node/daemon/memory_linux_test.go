@@ -4,7 +4,25 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"golang.org/x/sys/unix"
 )
+
+func TestResidentBytesAreCurrent(t *testing.T) {
+	const size = 64 << 20
+	memory, err := unix.Mmap(-1, 0, size, unix.PROT_READ|unix.PROT_WRITE,
+		unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_POPULATE)
+	if err != nil {
+		t.Fatal(err)
+	}
+	with, _ := residentBytes()
+	if err := unix.Munmap(memory); err != nil {
+		t.Fatal(err)
+	}
+	if without, _ := residentBytes(); without <= 0 || with-without < size/2 {
+		t.Errorf("%d bytes are resident with a mapping of %d, and %d after it", with, size, without)
+	}
+}
 
 func TestOnlyUnmodifiedMappingsAreReleased(t *testing.T) {
 	var smaps string

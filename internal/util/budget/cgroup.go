@@ -17,41 +17,78 @@ const unlimitedBytes = 1 << 62
 // CgroupLimit returns the memory limit of this process's control group, or 0 if it has none. root
 // is the root of the file system. The limit is the lowest of the group and its visible ancestors.
 // In cgroup v2, memory.high counts too, because the kernel stalls a process that exceeds it.
-func CgroupLimit(root fs.FS) (int64, error) {
+func CgroupLimit(root fs.FS) (int64, error) { return new(Cgroup).Limit(root) }
+
+// Cgroup reads the memory limit repeatedly. It searches the mount table, which has thousands of
+// lines on a Kubernetes node, only if the process has changed its group. The zero value is ready
+// to use. A Cgroup is not safe for concurrent use.
+type Cgroup struct {
+	groups string // /proc/self/cgroup when dir and files were determined
+	dir    string // the group's directory; empty if there is none
+	files  []string
+	err    error // why the mount table has no such directory
+}
+
+// Limit is like CgroupLimit.
+func (c *Cgroup) Limit(root fs.FS) (int64, error) {
 	groups, err := fs.ReadFile(root, "proc/self/cgroup")
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil // not Linux, or a kernel without control groups
 	}
-	mounts, mountsErr := fs.ReadFile(root, "proc/self/mountinfo")
-	if err := errors.Join(err, mountsErr); err != nil {
+	if err != nil {
 		return 0, err
 	}
-	group, v1 := memoryGroup(string(groups))
-	if group == "" {
-		return 0, nil
+	if string(groups) != c.groups {
+		mounts, err := fs.ReadFile(root, "proc/self/mountinfo")
+		if err != nil {
+			return 0, err
+		}
+		*c = locate(string(groups), string(mounts))
 	}
-	top, dir, found := findGroup(string(mounts), group, v1)
-	if !found {
-		return 0, fmt.Errorf("control group %q is not mounted", group)
+	if c.dir == "" {
+		return 0, c.err
 	}
-	files := []string{"memory.max", "memory.high"}
-	if v1 { // memory.stat includes the limits of ancestors that a container cannot see
-		files = []string{"memory.limit_in_bytes", "memory.stat"}
-	}
-	if _, err := fs.Stat(root, dir); err != nil {
+	// Without the directory, the missing files would look like the absence of a limit.
+	if _, err := fs.Stat(root, c.dir); err != nil {
 		return 0, err
 	}
 	lowest := int64(unlimitedBytes)
+	for _, name := range c.files {
+		limit, err := readLimit(root, name)
+		if err != nil {
+			return 0, err
+		}
+		lowest = min(lowest, limit)
+	}
+	return lowest % unlimitedBytes, nil
+}
+
+// locate finds the files that can hold a limit, given /proc/self/cgroup and /proc/self/mountinfo.
+func locate(groups, mounts string) Cgroup {
+	c := Cgroup{groups: groups}
+	group, v1 := memoryGroup(groups)
+	if group == "" {
+		return c
+	}
+	top, dir, found := findGroup(mounts, group, v1)
+	if !found {
+		c.err = fmt.Errorf("control group %q is not mounted", group)
+		return c
+	}
+	c.dir = dir
+	names := []string{"memory.max", "memory.high"}
+	if v1 {
+		// memory.stat includes the limits of ancestors that a container cannot see. That of an
+		// ancestor adds nothing, and the kernel would visit all of its descendants to produce it.
+		c.files = append(c.files, path.Join(dir, "memory.stat"))
+		names = []string{"memory.limit_in_bytes"}
+	}
 	for ; ; dir = path.Dir(dir) {
-		for _, name := range files {
-			limit, err := readLimit(root, path.Join(dir, name))
-			if err != nil {
-				return 0, err
-			}
-			lowest = min(lowest, limit)
+		for _, name := range names {
+			c.files = append(c.files, path.Join(dir, name))
 		}
 		if dir == top {
-			return lowest % unlimitedBytes, nil
+			return c
 		}
 	}
 }

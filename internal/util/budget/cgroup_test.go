@@ -74,6 +74,35 @@ func TestCgroupLimit(t *testing.T) {
 	}
 }
 
+func TestMountsAreReadOnlyForANewGroup(t *testing.T) {
+	const failure = -1
+	var c Cgroup
+	for i, step := range []struct {
+		group, file string
+		hasMounts   bool
+		want        int64
+	}{
+		{"a", "a/memory.max=500", true, 500},
+		{"a", "a/memory.max=600", false, 600},
+		{"a", "a/memory.high=400", false, 400},
+		{"a", "b/memory.max=700", false, failure}, // the directory is gone
+		{"b", "b/memory.max=700", false, failure},
+		{"b", "b/memory.max=700", true, 700},
+	} {
+		root := fakeRoot("0::/"+step.group+"\n", v2Mount, step.file)
+		if !step.hasMounts {
+			delete(root, "proc/self/mountinfo")
+		}
+		got, err := c.Limit(root)
+		if err != nil {
+			got = failure
+		}
+		if got != step.want {
+			t.Errorf("step %d: got %d, %v; want %d", i, got, err, step.want)
+		}
+	}
+}
+
 // FuzzCgroupLimit checks that the search ends, and finds no other limit than the one that exists.
 func FuzzCgroupLimit(f *testing.F) {
 	f.Add("0::/a\n", v2Mount)
