@@ -61,6 +61,7 @@ type diskMonitor struct {
 	movedEnd    atomic.Pointer[[]byte]
 	pacer       pacer
 	stall       writeStall
+	io          pendingIO
 	compression flushCompression
 }
 
@@ -190,7 +191,11 @@ func setBlockSize(opts *pebble.Options) {
 func (o Options) openPebble(
 	name string, mustExist bool, monitor *diskMonitor,
 ) (pebbledb.DB, error) {
-	guard := &dirSyncGuard{FS: &tableFS{o.FS, o.Now}, logger: pebbleLogger{o}}
+	fs := o.FS
+	if o.Now != nil && !o.Deterministic {
+		fs = monitor.io.watch(fs, o.Now)
+	}
+	guard := &dirSyncGuard{FS: &tableFS{fs, o.Now}, logger: pebbleLogger{o}}
 	defer guard.open.Store(true)
 	opts := &pebble.Options{
 		FS:                      durable.ForPebble(guard),

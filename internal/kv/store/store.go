@@ -77,7 +77,7 @@ type Options struct {
 	// Now, if set, is the clock that times each Apply call. The duration is used only for
 	// monitoring: a call that exceeds SlowApply is logged, and Applied receives the number of
 	// entries and the duration of every call. Applied must not block. Now also times the writeback
-	// of SSTables, so it must be safe for concurrent use; see tableFile.
+	// of SSTables and each file operation, so it must be safe for concurrent use; see tableFile.
 	Now       func() time.Time
 	SlowApply time.Duration
 	Applied   func(entries int, took time.Duration)

@@ -48,6 +48,9 @@ func (s *writeStall) wrote(sizeBytes int64) {
 }
 
 // mayWait reports whether the next write could wait for the disk. It belongs to Apply.
+//
+// Any running flush counts, because isNear is only an estimate, and a write that waits in the event
+// loop stops the member's heartbeats and votes.
 func (s *writeStall) mayWait() bool {
 	flushes := s.flushes.Load()
 	measuresDepth := flushes > 0 && flushes >= s.checkAt

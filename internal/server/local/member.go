@@ -26,6 +26,7 @@ type Store interface {
 	FeatureLevel() uint64
 	MemberTable() store.MemberTable
 	Members() []store.Member
+	PendingIO() time.Duration
 	Position() group.Position
 	Revision() int64
 }
@@ -143,9 +144,25 @@ func (l *Member) Err() error {
 	return l.Engine.Err()
 }
 
-// restartAfterStall is how long the database may be stalled before the liveness probe fails. A
-// restart does not help a member that applies one very large command later than its peers did, so
-// this is far longer than such a command takes.
+// DatabaseStall returns how long the member has applied nothing while its database has waited for
+// one file operation, if a peer keeps up. Otherwise it returns 0.
+//
+// The comparison with a peer is not sufficient. A member that replays a very large command after a
+// restart trails the peers that applied it long ago, and another restart would only repeat it.
+func (l *Member) DatabaseStall() time.Duration {
+	r := l.Replica()
+	if r == nil {
+		return 0
+	}
+	stall := r.ApplyStall()
+	if stall == 0 {
+		return 0
+	}
+	return min(stall, l.cfg.Store.PendingIO())
+}
+
+// restartAfterStall is how long the database may be stalled before the liveness probe fails. It
+// leaves time for a volume to fail over.
 const restartAfterStall = 30 * time.Second
 
 // Healthy returns nil if this member can serve reads: from local state if serializable is set,
@@ -154,11 +171,9 @@ func (l *Member) Healthy(ctx context.Context, serializable bool) error {
 	if chans.IsClosed(l.Done()) {
 		return replica.ErrStopped
 	}
-	if r := l.Replica(); r != nil {
-		if stall := r.ApplyStall(); stall >= restartAfterStall {
-			return fmt.Errorf("the database has applied no write for %v: check its disk",
-				stall.Round(time.Second))
-		}
+	if stall := l.DatabaseStall(); stall >= restartAfterStall {
+		return fmt.Errorf("the database has applied no write for %v: check its disk",
+			stall.Round(time.Second))
 	}
 	if !serializable {
 		if l.cfg.Unfit() { // but a liveness probe must not interrupt the repair

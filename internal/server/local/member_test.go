@@ -35,8 +35,16 @@ func (s slowState) Apply(entries []group.Entry, pos group.Position) error {
 	return s.StateMachine.Apply(entries, pos)
 }
 
+// slowDisk is a Store whose oldest file operation always has the same age.
+type slowDisk struct {
+	Store
+	pending time.Duration
+}
+
+func (d slowDisk) PendingIO() time.Duration { return d.pending }
+
 // startSlowMembers returns three members with the given delays, once they have a leader.
-func startSlowMembers(t *testing.T, delays [3]time.Duration) (members []*Member) {
+func startSlowMembers(t *testing.T, delays [3]time.Duration, store Store) (members []*Member) {
 	network, voters := transport.NewNetwork(1), []group.MemberID{1, 2, 3}
 	for i, id := range voters {
 		disk := vfs.NewMem()
@@ -52,7 +60,7 @@ func startSlowMembers(t *testing.T, delays [3]time.Duration) (members []*Member)
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = r.Close() })
-		m := &Member{Engine: engine.Replica{Member: r}}
+		m := &Member{Engine: engine.Replica{Member: r}, cfg: Config{Store: store}}
 		m.SetReplica(r)
 		members = append(members, m)
 	}
@@ -63,18 +71,20 @@ func startSlowMembers(t *testing.T, delays [3]time.Duration) (members []*Member)
 }
 
 // The serializable check is the one behind /livez.
-func TestLivenessFailsOnlyIfThePeersApply(t *testing.T) {
+func TestLivenessFailsOnlyIfOneDiskHangs(t *testing.T) {
 	const long = 2 * restartAfterStall
 	for name, c := range map[string]struct {
-		delays [3]time.Duration
-		fails  bool // for the first member
+		delays    [3]time.Duration
+		pendingIO time.Duration
+		fails     bool // for the first member
 	}{
-		"one database hangs":           {[3]time.Duration{long, 0, 0}, true},
-		"all databases hang":           {[3]time.Duration{long, long, long}, false},
-		"the peers are a little ahead": {[3]time.Duration{long, long / 2, long / 2}, false},
+		"one database hangs":           {[3]time.Duration{long, 0, 0}, long, true},
+		"a long replay on a slow disk": {[3]time.Duration{long, 0, 0}, time.Second, false},
+		"all databases hang":           {[3]time.Duration{long, long, long}, long, false},
+		"the peers are a little ahead": {[3]time.Duration{long, long / 2, long / 2}, long, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			members := startSlowMembers(t, c.delays)
+			members := startSlowMembers(t, c.delays, slowDisk{pending: c.pendingIO})
 			if _, err := members[1].Replica().Submit([]byte("x")); err != nil {
 				t.Fatal(err)
 			}

@@ -112,7 +112,7 @@ func (in *Inspector) observeStalls() []health.Observation {
 			Code: health.DiskStalled, Detail: pending.Round(time.Second).String(),
 		}}
 	}
-	if stall := r.ApplyStall(); stall > 0 {
+	if stall := in.Local.DatabaseStall(); stall >= health.StallLimit {
 		return []health.Observation{{
 			Code:   health.ApplyStalled,
 			Detail: fmt.Sprintf("it has applied no write for %v", stall.Round(time.Second)),
