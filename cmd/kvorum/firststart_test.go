@@ -1,12 +1,18 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
@@ -161,6 +167,33 @@ func TestClosedUntilAuthIsEnabled(t *testing.T) {
 	r := runLine(t, "", "member", "list", "--stale", "--timeout=500ms", "--endpoints="+s.client)
 	if r.status == 0 {
 		t.Errorf("gRPC is open: %v", r)
+	}
+}
+
+// TestCallWaitsUntilAuthIsEnabled makes a call that gRPC would fail if its connection were closed.
+func TestCallWaitsUntilAuthIsEnabled(t *testing.T) {
+	members := newFounders(t, t.TempDir(), []string{"a", "b"}, "--initial-root-password=secret")
+	first := members[0]
+	first.run(t)
+	first.log.await(t, "bootstrapping a new cluster")
+	conn, err := grpc.NewClient("passthrough:///"+first.client,
+		grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	// A stream is returned once it has been sent. Without the flag, this method would not wait.
+	call, err := conn.NewStream(t.Context(), &grpc.StreamDesc{}, pb.Maintenance_Hash_FullMethodName)
+	if err == nil {
+		err = call.SendMsg(new(pb.HashRequest))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	members[1].run(t)
+	if err := call.RecvMsg(new(pb.HashResponse)); !errors.Is(rpctypes.Error(err),
+		rpctypes.ErrUserEmpty) {
+		t.Errorf("a call without credentials returned %v", err)
 	}
 }
 

@@ -3,13 +3,13 @@ package node
 import (
 	"context"
 	"errors"
-	"net"
 	"net/http"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/server"
 )
@@ -96,15 +96,20 @@ func (g *authGate) enableAuth(password string) error {
 	return err
 }
 
-func (g *authGate) isOpen() bool { return g.passed.Load() || g.member.Local.AuthEnabled() }
+// isClosed implements etcd.Options.Locked.
+func (g *authGate) isClosed() bool {
+	return g != nil && !g.passed.Load() && !g.member.Local.AuthEnabled()
+}
 
-// handler rejects all requests but liveness probes while the gate is closed.
-func (g *authGate) handler(next http.Handler) http.Handler {
+// handler rejects all requests but liveness probes while the gate is closed. As in any other start,
+// a request for data first waits for join, which opens after this gate.
+func (g *authGate) handler(next http.Handler, join *etcdhttp.JoinGate) http.Handler {
 	if g == nil {
 		return next
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if g.isOpen() || r.URL.Path == "/livez" && r.Method == http.MethodGet {
+		isProbe := r.URL.Path == "/livez" && r.Method == http.MethodGet
+		if !g.isClosed() || isProbe || join.AwaitFor(r) {
 			next.ServeHTTP(w, r)
 			return
 		}
@@ -117,27 +122,4 @@ func (g *authGate) handler(next http.Handler) http.Handler {
 		http.Error(w, "the member serves no clients until authentication is enabled",
 			http.StatusServiceUnavailable)
 	})
-}
-
-// listener closes new connections while the gate is closed, so that clients use another member.
-func (g *authGate) listener(l net.Listener) net.Listener {
-	if g == nil {
-		return l
-	}
-	return gatedListener{l, g}
-}
-
-type gatedListener struct {
-	net.Listener
-	gate *authGate
-}
-
-func (l gatedListener) Accept() (net.Conn, error) {
-	for {
-		conn, err := l.Listener.Accept()
-		if err != nil || l.gate.isOpen() {
-			return conn, err
-		}
-		_ = conn.Close()
-	}
 }

@@ -87,7 +87,7 @@ func startServers(
 	if err != nil {
 		return nil, err
 	}
-	d.grpc = d.newGRPCServer(cfg, member, traced)
+	d.grpc = d.newGRPCServer(cfg, member, gate, traced)
 	d.services = etcd.Register(d.grpc, etcd.MemberOf(member))
 	d.admin = raftadmin.Register(d.grpc, raftadmin.Config{
 		Member: newAdminMember(member), Health: d.services.Health(), Stop: stop,
@@ -126,7 +126,7 @@ func startServers(
 		return nil, err
 	}
 	handler = d.writes.Track(handler)
-	handler = gate.handler(handler)
+	handler = gate.handler(handler, d.guards.join)
 	if len(listeners.httpClient) == 0 { // otherwise the client URLs serve only gRPC
 		d.grpc.HandleHTTP(handler)
 	}
@@ -143,10 +143,10 @@ func startServers(
 	example := rest.NewRaftexample(rest.MemberOf(member))
 	plain := rest.NewServer(etcdhttp.Guard(pages, d.guards.http.Limit(example)), log)
 	plain.Handler = d.writes.Track(plain.Handler)
-	plain.Handler, d.monitoring = gate.handler(plain.Handler), monitoring.Handler
+	plain.Handler, d.monitoring = gate.handler(plain.Handler, d.guards.join), monitoring.Handler
 	d.https = []*http.Server{client, monitoring, peer, plain}
 	for _, p := range listeners.clientPorts {
-		d.serve(gate.listener(p.GRPC()), d.grpc.Serve)
+		d.serve(p.GRPC(), d.grpc.Serve)
 	}
 	d.serveHTTP(listeners.clientPorts, listeners.clientStartup, client)
 	d.serveHTTP(listeners.metricsPorts, listeners.metricsStartup, monitoring)
@@ -172,7 +172,7 @@ func (d *servers) serveHTTP(ports []*portmux.Port, early *startupHandler, server
 
 // newGRPCServer creates the gRPC server on which the services are registered.
 func (d *servers) newGRPCServer(
-	cfg *Config, member *server.Server, traced stats.Handler,
+	cfg *Config, member *server.Server, gate *authGate, traced stats.Handler,
 ) *grpcserver.Server {
 	return etcd.NewServer(etcd.MemberOf(member), etcd.Options{
 		Settings: cfg.GRPC, MaxRequestBytes: member.Local.MaxRequestBytes(),
@@ -182,7 +182,7 @@ func (d *servers) newGRPCServer(
 		Stats: traced, Log: etcd.NewRequestLog(d.log, cfg.Server.Tuning.WarnRequest,
 			d.diagnostics),
 		Observer: d.metrics, Count: d.metrics.Count, Credentials: portmux.Credentials(),
-		Logger:    d.log,
+		Logger: d.log, Locked: gate.isClosed,
 		Admission: member.Admission, Joined: d.guards.join.Joined, Outage: member.Integrity.Outage,
 		CutOff: func() bool {
 			limit := local.LeaderlessElections * member.Local.ElectionTimeout()

@@ -37,7 +37,7 @@ func ServedBeforeJoin(method string, req any) bool {
 }
 
 // admitBeforeJoin implements grpcserver.Gate.Admit.
-func admitBeforeJoin(method string, md metadata.MD, message []byte) error {
+func (o Options) admitBeforeJoin(method string, md metadata.MD, message []byte) error {
 	agent := strings.Join(md.Get("user-agent"), " ")
 	var req any
 	if method == pb.Cluster_MemberList_FullMethodName && message != nil {
@@ -45,11 +45,17 @@ func admitBeforeJoin(method string, md metadata.MD, message []byte) error {
 			req = list
 		}
 	}
+	locked := o.Locked != nil && o.Locked()
+	aboutMember := ServedBeforeJoin(method, req)
+	noOtherMember := strings.HasPrefix(agent, memberspb.UserAgentDirect) ||
+		len(md.Get(memberspb.LastResortKey)) > 0
 	switch {
-	case ServedBeforeJoin(method, req), strings.HasPrefix(agent, memberspb.UserAgentDirect),
-		len(md.Get(memberspb.LastResortKey)) > 0:
+	case !locked && (aboutMember || noOtherMember):
 		return nil
-	case strings.HasPrefix(agent, memberspb.UserAgentFailover):
+	case !noOtherMember && strings.HasPrefix(agent, memberspb.UserAgentFailover):
+		return ErrNotJoined
+	case noOtherMember && (aboutMember || len(md.Get(memberspb.LocalLoginKey)) > 0):
+		// "kvorum status" must report the state of a locked member, instead of timing out.
 		return ErrNotJoined
 	}
 	return grpcserver.ErrRedirect

@@ -9,7 +9,39 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/api/grpcserver"
 )
+
+func TestLockedMemberAdmitsNoCall(t *testing.T) {
+	const put, status = pb.KV_Put_FullMethodName, pb.Maintenance_Status_FullMethodName
+	wait := grpcserver.ErrRedirect
+	for _, c := range []struct {
+		agent, method  string
+		lastResort     bool
+		normal, locked error
+	}{
+		{"grpc-go", put, false, wait, wait},
+		{"grpc-go", status, false, nil, wait},
+		{"grpc-go", pb.Maintenance_Snapshot_FullMethodName, false, nil, wait},
+		{"grpc-go", "/RaftAdmin/Shutdown", false, nil, wait},
+		{memberspb.UserAgentDirect, put, false, nil, wait},
+		{memberspb.UserAgentDirect, status, false, nil, ErrNotJoined},
+		{memberspb.UserAgentFailover, put, false, ErrNotJoined, ErrNotJoined},
+		{memberspb.UserAgentFailover, status, false, nil, ErrNotJoined},
+		{memberspb.UserAgentFailover, put, true, nil, wait},
+	} {
+		md := metadata.Pairs("user-agent", c.agent)
+		if c.lastResort {
+			md.Set(memberspb.LastResortKey, "true")
+		}
+		for locked, want := range map[bool]error{false: c.normal, true: c.locked} {
+			o := Options{Locked: func() bool { return locked }}
+			if err := o.admitBeforeJoin(c.method, md, nil); !errors.Is(err, want) {
+				t.Errorf("%+v, locked %t: %v", c, locked, err)
+			}
+		}
+	}
+}
 
 func TestClientFailsOverFromAMemberThatIsCutOff(t *testing.T) {
 	for _, c := range []struct {

@@ -32,6 +32,8 @@ type Settings struct {
 	PingTimeout time.Duration
 	// StrictHealth answers the health checks of etcd's clients as etcd does.
 	StrictHealth bool
+	// StrictStartup completes no handshake until the member has joined. See grpcserver.Gate.
+	StrictStartup bool
 }
 
 // Options configures the gRPC transport. Zero fields use this package's default limits.
@@ -44,6 +46,9 @@ type Options struct {
 	// Joined is closed once the member has joined its cluster. Until then, clients that have other
 	// endpoints are redirected to them. If Joined is nil, all clients are served from the start.
 	Joined <-chan struct{}
+	// Locked, if set, reports whether even the requests that need no quorum must wait for Joined.
+	// It must not block.
+	Locked func() bool
 	// Outage redirects clients again later. See grpcserver.Gate.
 	Outage func() <-chan struct{}
 	// CutOff, if set, reports whether the member has had no leader for longer than a failover
@@ -132,7 +137,8 @@ func NewServer(m *Member, o Options) *grpcserver.Server {
 	}
 	if o.Joined != nil {
 		cfg.Gate = &grpcserver.Gate{
-			Ready: o.Joined, Outage: o.Outage, Admit: admitBeforeJoin, RetryStatus: retryStatus,
+			Ready: o.Joined, Strict: o.StrictStartup, Outage: o.Outage, Admit: o.admitBeforeJoin,
+			RetryStatus: retryStatus,
 		}
 	}
 	if creds := o.Credentials; creds != nil {

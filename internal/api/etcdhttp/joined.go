@@ -54,11 +54,22 @@ func (g *JoinGate) admitCall(ctx context.Context, method string, req any) error 
 	return etcd.ErrNotJoined
 }
 
-// REST applies the gate to the REST API. It admits ?stale, which explicitly accepts stale data.
+// AwaitFor reports whether r is for the JSON gateway or needs current keys, and the member has
+// joined by Expected. It does not delay any other request.
+func (g *JoinGate) AwaitFor(r *http.Request) bool {
+	return (strings.HasPrefix(r.URL.Path, "/v3") || needsCurrentKeys(r)) && g.await(r.Context())
+}
+
+// needsCurrentKeys reports whether r is for the keys of the REST API, and lacks ?stale, which
+// explicitly accepts stale data.
+func needsCurrentKeys(r *http.Request) bool {
+	return strings.HasPrefix(r.URL.Path, "/kv/") && !r.URL.Query().Has("stale")
+}
+
+// REST applies the gate to the REST API.
 func (g *JoinGate) REST(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if g.isOpen() || !strings.HasPrefix(r.URL.Path, "/kv/") || r.URL.Query().Has("stale") ||
-			g.await(r.Context()) {
+		if g.isOpen() || !needsCurrentKeys(r) || g.await(r.Context()) {
 			next.ServeHTTP(w, r)
 			return
 		}

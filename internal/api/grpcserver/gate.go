@@ -29,9 +29,15 @@ import (
 //     server is ready, so later calls go to another server, or wait if there is no other.
 //
 // A proxy gets no GOAWAY, because it would keep sending calls anyway. All its calls are held.
+//
+// The handshake does not show which call will follow, so a load-balancing client can send a call
+// in step 2. If the server stays unready, that call succeeds only if the client retries it. Strict
+// gives up the status calls to rule that out.
 type Gate struct {
 	// Ready is closed when the server first becomes ready.
 	Ready <-chan struct{}
+	// Strict withholds every SETTINGS frame that a client waits for until Ready is closed.
+	Strict bool
 	// Outage is optional. While a server is no longer ready, it returns a channel that is closed
 	// when the server is ready again. Otherwise it returns nil. It must not block.
 	Outage func() <-chan struct{}
@@ -125,10 +131,14 @@ func (c *conn) delayHandshake() error {
 	if ready == nil {
 		return nil
 	}
-	delay := c.gate.handshakeDelay(c.host)
-	c.currentDelay.Store(int64(delay))
-	defer c.currentDelay.Store(0)
-	_ = c.nc.SetReadDeadline(time.Now().Add(delay))
+	var deadline time.Time // none
+	if !c.gate.Strict || chans.IsClosed(c.gate.Ready) {
+		delay := c.gate.handshakeDelay(c.host)
+		c.currentDelay.Store(int64(delay))
+		defer c.currentDelay.Store(0)
+		deadline = time.Now().Add(delay)
+	}
+	_ = c.nc.SetReadDeadline(deadline)
 	peeked := make(chan struct{})
 	var waker sync.WaitGroup
 	waker.Go(func() {

@@ -101,6 +101,35 @@ func TestBalancingClientsAvoidAnUnreadyServer(t *testing.T) {
 	}
 }
 
+// TestStrictGateNeedsNoRetry uses requests that are too large for grpc-go to retain for a retry.
+func TestStrictGateNeedsNoRetry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ready := make(chan struct{})
+		var served atomic.Int64
+		unready := serveInMemory(t, Config{
+			Count: func(received, _ int) { served.Add(int64(received)) },
+			Gate:  &Gate{Ready: ready, Admit: admitStatus, Strict: true},
+		})
+		c := dialBalanced(t, unready, serveInMemory(t, Config{}))
+		callFor := func(d time.Duration) {
+			const pause = firstCallTimeout / 4
+			for end := time.Now().Add(d); time.Now().Before(end); <-time.After(pause) {
+				began := time.Now()
+				_, err := call(t.Context(), c, "x", grpc.MaxRetryRPCBufferSize(0))
+				if err != nil || time.Since(began) > 0 {
+					t.Fatalf("a call took %v: %v", time.Since(began), err)
+				}
+			}
+		}
+		callFor(30 * time.Second)
+		close(ready)
+		callFor(5 * time.Second)
+		if served.Load() == 0 {
+			t.Error("the server gets no calls after it has become ready")
+		}
+	})
+}
+
 func TestOnlyServerIsWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, ready, _ := serveUnready(t)

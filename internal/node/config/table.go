@@ -843,6 +843,12 @@ var table = []Flag{
 			"and --force-new-cluster from its errors",
 		field: func(c *node.Config) any { return &c.GRPC.StrictHealth },
 	},
+	{
+		Name: "strict-startup", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
+		Help: "Like etcd, complete no gRPC connection until the member is ready, not even for " +
+			"status or a snapshot; for load-balancing clients that do not retry",
+		field: func(c *node.Config) any { return &c.GRPC.StrictStartup },
+	},
 	{Name: "kernel-tuning", Kind: Bool, Group: Own, Default: "true", NoEtcdVariable: true,
 		Help: "On Linux, save CPU time with a timer slack of 1 ms"},
 	{Name: "stop-with-stdin", Kind: Bool, Group: Own, Default: "false", Common: true,

@@ -40,7 +40,8 @@ var meanings = map[meaning]string{
 		max-txn-ops max-request-bytes max-concurrent-streams grpc-keepalive-* enable-grpc-gateway
 		console-read-only feature-gates cors host-whitelist bcrypt-cost auth-token-ttl metrics
 		warning-* corrupt-check-time compact-hash-check-time watch-* hold-upgrade user-rate-limits
-		max-leases audit-log-* archive-* snapshot-send-rate kubernetes-shares strict-health`,
+		max-leases audit-log-* archive-* snapshot-send-rate kubernetes-shares strict-health
+		strict-startup`,
 	defaulted: `quota-backend-bytes auto-compaction-*`,
 	derived:   `data-dir listen-client-urls advertise-client-urls archive audit-log witness`,
 	shared: `listen-peer-urls initial-advertise-peer-urls listen-client-http-urls listen-rest-urls
