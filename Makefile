@@ -334,7 +334,7 @@ test-restore-tenants: ## restore a secured root with TENANTS (50) logical cluste
 
 test-http2: ## run the h2spec conformance tests against the gRPC server
 	cd tools && $(GO) build -o ../bin/h2spec github.com/summerwind/h2spec/cmd/h2spec
-	$(GO) test ./internal/api/grpcserver -run TestH2spec -count=1 -v -args -h2spec=$(CURDIR)/bin/h2spec
+	$(GO) test . ./internal/api/grpcserver -run TestH2spec -count=1 -v -args -h2spec=$(CURDIR)/bin/h2spec
 
 ##@ Kubernetes
 
