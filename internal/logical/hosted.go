@@ -19,12 +19,12 @@ type hosted struct {
 }
 
 // Member implements server.Hosted.
-func (h *hosted) Member(cluster uint64) (*server.Server, func(bool) error) {
+func (h *hosted) Member(cluster uint64) (server.Handle, func(bool) error) {
 	in, e := h.gate.serving(cluster), h.catalog.view().entries[cluster]
 	if in == nil {
-		return nil, nil
+		return server.Handle{}, nil
 	}
-	return in.server, func(admin bool) error { return in.directAccess(e).check(admin) }
+	return in.server.Handle(), func(admin bool) error { return in.directAccess(e).check(admin) }
 }
 
 // Positions implements server.Hosted. A leader stays in its role for a while after it has lost its

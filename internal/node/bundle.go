@@ -48,7 +48,7 @@ func (d *servers) bundleReporter(cfg *Config, member *server.Server) peerrpc.Rep
 			Configuration: cfg.Flags, Autopilot: member.Autopilot.View(), Events: []bundleEvent{},
 		}
 		if cfg.Server.Logical == nil {
-			part.CPUs, part.Production = runtime.NumCPU(), cfg.review(member)
+			part.CPUs, part.Production = runtime.NumCPU(), reviewSettings(cfg, member)
 		}
 		for _, e := range d.diagnostics.Events() {
 			event := bundleEvent{

@@ -27,8 +27,11 @@ func openMachine(cfg *Config, clients *certificates, leftBehind bool) (*logical.
 	urls := root.logicalURLs()
 	secure := slices.ContainsFunc(urls, address.Secure)
 	m, err := logical.Open(logical.Config{
-		Root: root.Server, Hosting: cfg.Hosting, Open: root.openLogical, LeftBehind: leftBehind,
+		Root: root.Server, Hosting: cfg.Hosting, LeftBehind: leftBehind,
 		TLS: secure, ClientCerts: secure && clients.Options.RequiresCertificates(),
+		Open: func(ctx context.Context, member server.Config) (logical.Member, error) {
+			return openLogicalMember(ctx, &root, member)
+		},
 		Listen: func(port int, divert logical.Divert) (io.Closer, error) {
 			return root.listenLogical(urls, port, clients, divert)
 		},
@@ -111,8 +114,10 @@ type logicalMember struct {
 	inbox portmux.Inbox
 }
 
-// openLogical implements logical.Config.Open. c is the configuration of the root.
-func (c *Config) openLogical(ctx context.Context, member server.Config) (logical.Member, error) {
+// openLogicalMember implements logical.Config.Open. c is the configuration of the root.
+func openLogicalMember(
+	ctx context.Context, c *Config, member server.Config,
+) (logical.Member, error) {
 	cfg := Config{
 		Server: member, GRPC: c.GRPC, HTTP: c.HTTP, Program: c.Program,
 		Removed: "this member has been removed from the logical cluster; stopping",

@@ -11,8 +11,8 @@ import (
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
-// review applies the production checklist to the settings in effect.
-func (c *Config) review(member *server.Server) *health.Review {
+// reviewSettings applies the production checklist to the settings in effect.
+func reviewSettings(c *Config, member *server.Server) *health.Review {
 	s, clients, peers := &c.Server, c.ClientTLS.Options, c.PeerTLS.Options
 	var found health.Member
 	check := func(fails bool, code health.Code, detail string) {

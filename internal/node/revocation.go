@@ -103,8 +103,11 @@ func (r *revocations) startExchange(c *Config) {
 	})
 }
 
-// attach exchanges the lists with the other members, and adds the route for them to peerHandler.
-func (r *revocations) attach(member *server.Server, peerHandler http.Handler) http.Handler {
+// attachRevocations exchanges the lists of r, which may be nil, with the other members, and adds
+// the route for them to peerHandler.
+func attachRevocations(
+	r *revocations, member *server.Server, peerHandler http.Handler,
+) http.Handler {
 	if r == nil {
 		return peerHandler
 	}

@@ -106,7 +106,7 @@ func startServers(
 	diag.Follow(member.Local)
 	member.Reports.ServeReport(monitor.BundleReport, d.bundleReporter(cfg, member))
 	d.inProcess = bufconn.Listen(inProcessBytes)
-	pages := cfg.webConfig(member, machine, meter, diag)
+	pages := webConfig(cfg, member, machine, meter, diag)
 	pages.Member = d.guards.join.Member(member.Local)
 	pages.LogPosition = member.Monitor.LogPosition
 	if machine != nil {
@@ -132,7 +132,7 @@ func startServers(
 	}
 	d.serve(d.inProcess, d.grpc.Serve)
 	peerHandler := withAutopilot(member.Autopilot, etcdhttp.NewPeer(pages))
-	peerHandler = cfg.revocations.attach(member, peerHandler)
+	peerHandler = attachRevocations(cfg.revocations, member, peerHandler)
 	if cfg.HTTP.Embedded {
 		peerHandler = withPeerJoin(member, peerHandler)
 	}
@@ -192,8 +192,8 @@ func (d *servers) newGRPCServer(
 }
 
 // webConfig returns the configuration of the HTTP endpoints.
-func (c *Config) webConfig(
-	member *server.Server, machine *logical.Machine, meter *metrics.Metrics,
+func webConfig(
+	c *Config, member *server.Server, machine *logical.Machine, meter *metrics.Metrics,
 	diag *diagnostics.Recorder,
 ) etcdhttp.Config {
 	page := console.Config{ReadOnly: c.HTTP.ConsoleReadOnly, Notes: diag, History: meter.History}

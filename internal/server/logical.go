@@ -51,11 +51,28 @@ type Logical struct {
 // Hosted gives the root's member access to the logical clusters of its machine. Its methods must be
 // safe for concurrent use.
 type Hosted interface {
-	// Member returns the local member of a cluster, or nil. authorize decides whether a client of
-	// the root, who may have been authenticated as its administrator, may read the cluster's data.
-	Member(cluster uint64) (member *Server, authorize func(authenticated bool) error)
+	// Member returns the local member of a cluster, or the zero Handle. authorize decides whether a
+	// client of the root, who may have been authenticated as its administrator, may read the
+	// cluster's data.
+	Member(cluster uint64) (member Handle, authorize func(authenticated bool) error)
 	// Positions returns bootstrap.LogPosition.Clusters.
 	Positions() map[uint64]bootstrap.ClusterPosition
+}
+
+// Handle refers to a Server without naming its type, so that the compiler cannot reach Server from
+// Config. Otherwise, every package that uses a Config would compile the generic types of all the
+// server's parts again. TestConfigsDoNotReachTheServer enforces this.
+type Handle struct{ server any }
+
+// Handle returns the Handle that refers to s.
+func (s *Server) Handle() Handle { return Handle{s} }
+
+// serverOf returns the Server to which h refers, or nil for the zero Handle.
+func serverOf(h Handle) *Server {
+	if h.server == nil {
+		return nil
+	}
+	return h.server.(*Server)
 }
 
 // checkAuthDisable applies CheckOpen for a caller with the root role, and audits a rejection.

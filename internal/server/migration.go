@@ -50,7 +50,7 @@ func (s *Server) PeerHandler(next http.Handler) http.Handler { return s.migrator
 func (s *Server) followEtcd() error {
 	self, _ := s.Local.LookUp(s.Local.ID())
 	cfg := etcdfollow.Config{
-		Target: s.cfg.migrationTarget(), Dir: s.dir, Handshake: s.handshaker,
+		Target: migrationTarget(s.cfg), Dir: s.dir, Handshake: s.handshaker,
 		ID: s.Local.ID(), Cluster: s.Local.ClusterID(), Store: s.store.Store,
 		TickInterval: s.cfg.TickInterval, ElectionTicks: s.cfg.ElectionTicks,
 		WaitTicks: int(s.Local.RequestTimeout() / s.cfg.TickInterval), Hold: s.cfg.HoldUpgrade,
@@ -73,7 +73,7 @@ func (s *Server) followEtcd() error {
 
 // MigrateEtcdDir migrates cfg.DataDir in place if it belongs to etcd, without a phase in which the
 // member follows an etcd leader; see package etcdmigrate.
-func MigrateEtcdDir(cfg Config) error { return cfg.withDefaults().migrationTarget().Prepare() }
+func MigrateEtcdDir(cfg Config) error { return migrationTarget(cfg.withDefaults()).Prepare() }
 
 // PrepareDataDir selects the layout of cfg.DataDir, and converts etcd's data if there is any. Open
 // also calls it.
@@ -87,7 +87,7 @@ func PrepareDataDir(cfg Config) error {
 func (c Config) prepareDataDir() (following bool, err error) {
 	if c.ForceNewCluster {
 		// A member that is rejected only after the migration would make its peers cut over.
-		target := c.migrationTarget()
+		target := migrationTarget(c)
 		target.CheckMembers = c.CheckForceNewCluster
 		return false, target.Prepare()
 	}
@@ -95,11 +95,11 @@ func (c Config) prepareDataDir() (following bool, err error) {
 	if j := c.Join; j != nil && j.Etcd {
 		join = &etcdmigrate.Join{Cluster: j.Cluster, ID: j.ID}
 	}
-	return c.migrationTarget().PrepareFollower(join)
+	return migrationTarget(c).PrepareFollower(join)
 }
 
-// migrationTarget describes this member's data directory for package etcdmigrate.
-func (c Config) migrationTarget() etcdmigrate.Target {
+// migrationTarget describes the data directory of c for package etcdmigrate.
+func migrationTarget(c Config) etcdmigrate.Target {
 	p := etcdmigrate.Target{
 		FS: c.FS, DataDir: c.DataDir, LogDir: c.LogDir, Name: c.Name, Store: c.Store,
 		AsEtcd: c.AsEtcd, SegmentBytes: c.Limits.SegmentBytes, Logger: c.Logger,

@@ -79,7 +79,8 @@ func (s *Server) preflightTenants() error {
 		return nil
 	}
 	for id := range s.cfg.Hosted.Positions() {
-		if t, _ := s.cfg.Hosted.Member(id); t != nil {
+		handle, _ := s.cfg.Hosted.Member(id)
+		if t := serverOf(handle); t != nil {
 			_, err := datadir.Preflight(t.cfg.FS, t.cfg.DataDir, t.cfg.LogDir)
 			if err = cmp.Or(err, t.checkLog()); err != nil {
 				return fmt.Errorf("logical cluster %s: %w", t.cfg.Logical.Name, err)

@@ -22,7 +22,7 @@ func RestoreTarget(cfg Config) (restore.Member, error) {
 // RestoreOptions returns the options of a database that is restored within the memory budget.
 func (c Config) RestoreOptions() store.Options {
 	c = c.withDefaults()
-	opts := c.migrationTarget().Store
+	opts := migrationTarget(c).Store
 	opts.FS, opts.Logger = c.FS, c.Logger
 	if c.MemoryBudgetBytes > 0 {
 		limitStore(&opts, c.MemoryLimits())

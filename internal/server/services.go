@@ -155,7 +155,8 @@ func (s *Server) newSnapshots() *maintenance.Snapshots {
 	}
 	if hosted := s.cfg.Hosted; hosted != nil {
 		service.Hosted = func(cluster uint64) (*maintenance.Snapshots, func(bool) error) {
-			if member, authorize := hosted.Member(cluster); member != nil {
+			handle, authorize := hosted.Member(cluster)
+			if member := serverOf(handle); member != nil {
 				return member.Snapshots, authorize
 			}
 			return nil, nil

@@ -59,24 +59,35 @@ func TestPebbleStaysBehindItsBoundary(t *testing.T) {
 	if !slices.Contains(g.exported, module+"/internal/kv/store.Store") {
 		t.Fatal("the exported names do not include store.Store")
 	}
-	visited := make(map[string]bool)
-	var visit func(chain []string)
-	visit = func(chain []string) {
-		name := chain[len(chain)-1]
-		switch {
-		case isPebbleEngine(name):
-			route := regexp.MustCompile(`\S*/`).ReplaceAllString(strings.Join(chain, " > "), "")
-			t.Errorf("every user of an exported name would compile Pebble's generics: %s: use a "+
-				"handle of %s, or turn the method into a function", route, pebbleBoundary)
-		case !visited[name]:
-			visited[name] = true
-			for _, next := range g.mentions[name] {
-				visit(append(slices.Clip(chain), next))
-			}
+	for _, route := range g.routes(g.exported, isPebbleEngine) {
+		t.Errorf("every user of an exported name would compile Pebble's generics: %s: use a "+
+			"handle of %s, or turn the method into a function", route, pebbleBoundary)
+	}
+}
+
+// TestConfigsDoNotReachTheServer applies the same rule to the configurations, which many commands
+// use without running a member. Reaching the server and its store costs each such package most of
+// a CPU second.
+func TestConfigsDoNotReachTheServer(t *testing.T) {
+	g := declarationGraph{mentions: make(map[string][]string)}
+	for _, f := range goFiles(t) {
+		if !f.isTest() {
+			g.addFile(f)
 		}
 	}
-	for _, name := range g.exported {
-		visit([]string{name})
+	const internal = module + "/internal/"
+	configs := []string{
+		internal + "server.Config", internal + "node.Config", internal + "node/config.Config",
+	}
+	isServer := func(name string) bool {
+		return name == internal+"server.Server" || name == internal+"kv/store.Store"
+	}
+	if len(g.routes([]string{internal + "node.Node"}, isServer)) == 0 {
+		t.Fatal("the search does not find the server of node.Node")
+	}
+	for _, route := range g.routes(configs, isServer) {
+		t.Errorf("every user of a configuration would compile the server's generics: %s: use "+
+			"server.Handle, or turn the method into a function", route)
 	}
 }
 
@@ -86,6 +97,30 @@ type declarationGraph struct {
 	// counts for its receiver.
 	mentions map[string][]string
 	exported []string
+}
+
+// routes returns the chains of declarations that lead from one of the roots to a target.
+func (g *declarationGraph) routes(roots []string, isTarget func(name string) bool) []string {
+	var routes []string
+	directories := regexp.MustCompile(`\S*/`)
+	visited := make(map[string]bool)
+	var visit func(chain []string)
+	visit = func(chain []string) {
+		name := chain[len(chain)-1]
+		switch {
+		case isTarget(name):
+			routes = append(routes, directories.ReplaceAllString(strings.Join(chain, " > "), ""))
+		case !visited[name]:
+			visited[name] = true
+			for _, next := range g.mentions[name] {
+				visit(append(slices.Clip(chain), next))
+			}
+		}
+	}
+	for _, name := range roots {
+		visit([]string{name})
+	}
+	return routes
 }
 
 func (g *declarationGraph) addFile(f *goFile) {
