@@ -19,6 +19,7 @@ import (
 
 // TestClients makes the same calls with an in-process client and with one over mutual TLS.
 func TestClients(t *testing.T) {
+	t.Parallel()
 	ctx, must, ca := bounded(t), checker(t), certtest.NewAuthority(t, t.TempDir(), "ca")
 	pair := ca.Issue("member", "member", "127.0.0.1")
 	var members []*kvorum.Member

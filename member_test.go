@@ -111,6 +111,7 @@ func TestOpenAndClose(t *testing.T) {
 
 // TestThreeMembers runs a cluster in one process and connects to one member over gRPC and HTTP.
 func TestThreeMembers(t *testing.T) {
+	t.Parallel()
 	ctx := bounded(t)
 	cluster := make(map[string][]string)
 	var peers []net.Listener

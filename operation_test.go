@@ -106,6 +106,7 @@ func TestFlags(t *testing.T) {
 }
 
 func TestJoinThroughAPeerRespectsAuthentication(t *testing.T) {
+	t.Parallel()
 	must, first := checker(t), peerOnly(t, "a")
 	a, second := openReady(t, first), peerOnly(t, "b", first.InitialCluster["a"]...)
 	enableAuth(t, a)
@@ -120,6 +121,7 @@ func TestJoinThroughAPeerRespectsAuthentication(t *testing.T) {
 }
 
 func TestAutopilotWithoutClientURLs(t *testing.T) {
+	t.Parallel()
 	ctx, must := bounded(t), checker(t)
 	var members []*kvorum.Member
 	var cfg kvorum.Config
@@ -151,6 +153,7 @@ func TestAutopilotWithoutClientURLs(t *testing.T) {
 
 // TestCorruptDatabase starts a corrupt member alone, and then with a peer that can repair it.
 func TestCorruptDatabase(t *testing.T) {
+	t.Parallel()
 	ctx, must, first := bounded(t), checker(t), peerOnly(t, "a")
 	a, second := openReady(t, first), peerOnly(t, "b", first.InitialCluster["a"]...)
 	b := openReady(t, second)

@@ -17,6 +17,7 @@ import (
 
 // TestRemovalFailsNoWrite removes the running leader while a client writes through all members.
 func TestRemovalFailsNoWrite(t *testing.T) {
+	t.Parallel()
 	ctx := bounded(t)
 	cluster, members := map[string][]string{}, map[uint64]*kvorum.Member{}
 	var configs []kvorum.Config

@@ -39,6 +39,7 @@ func fetchAs(t *testing.T, ca *certtest.Authority, name, url string) string {
 
 // TestTLS joins a member through a client URL with mutual TLS, and then enables authentication.
 func TestTLS(t *testing.T) {
+	t.Parallel()
 	ctx, ca := bounded(t), certtest.NewAuthority(t, t.TempDir(), "ca")
 	must := checker(t)
 	pair := ca.Issue("member", "member", "127.0.0.1")

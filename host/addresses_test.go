@@ -122,6 +122,7 @@ func TestSoleMemberMoves(t *testing.T) {
 }
 
 func TestAddressesChange(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		members, want string
 		join          map[string][]string
@@ -263,6 +264,7 @@ func TestRecoveryChecksFindMovedMembers(t *testing.T) {
 // TestPodsAreRescheduled restarts random members at random addresses, with crashes and snapshots.
 // All have the same configuration, in which one DNS name lists the members.
 func TestPodsAreRescheduled(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(2) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			withFakeClock(t, func(t *testing.T, g *group) { reschedulePods(g, seed) })

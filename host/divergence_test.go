@@ -30,6 +30,7 @@ func faulty(suffix string) journal {
 var unversioned = journal{}
 
 func TestDivergedMemberStops(t *testing.T) {
+	t.Parallel()
 	for _, bad := range []string{"a", "c", "learner"} { // a is the leader
 		t.Run(bad, func(t *testing.T) {
 			eachJournalKind(t, func(t *testing.T, g *journals) {
@@ -65,6 +66,7 @@ func TestDivergedMemberStops(t *testing.T) {
 
 // TestDivergenceSurvivesRestart upgrades the member that rejected a command before the check runs.
 func TestDivergenceSurvivesRestart(t *testing.T) {
+	t.Parallel()
 	eachJournalKind(t, func(t *testing.T, g *journals) {
 		g.runAll(unversioned, "a", "b")
 		g.runAll(journalAt(0), "c")
@@ -104,6 +106,7 @@ func TestDivergedWritesAreDetected(t *testing.T) {
 }
 
 func TestDivergenceWithoutMajority(t *testing.T) {
+	t.Parallel()
 	for _, names := range [][]string{{"a", "b"}, {"a", "b", "c"}} {
 		t.Run(fmt.Sprint(len(names)), func(t *testing.T) {
 			eachJournalKind(t, func(t *testing.T, g *journals) {
@@ -132,6 +135,7 @@ func TestDivergenceWithoutMajority(t *testing.T) {
 }
 
 func TestReturningVoterDecidesDivergence(t *testing.T) {
+	t.Parallel()
 	eachJournalKind(t, func(t *testing.T, g *journals) {
 		g.runAll(faulty("?"), "a")
 		g.runAll(journal{}, "b", "c")
@@ -158,6 +162,7 @@ func (g *journals) wantReport(name, text string) {
 }
 
 func TestDivergenceIsOnlyReportedByDefault(t *testing.T) {
+	t.Parallel()
 	for name, suffixes := range map[string][]string{
 		"minority": {"", "", "?"}, "no majority": {"a", "b", "?"},
 	} {
@@ -234,6 +239,7 @@ func TestDivergedReplayStops(t *testing.T) {
 }
 
 func TestRecallChecksVersionAndResults(t *testing.T) {
+	t.Parallel()
 	eachJournalKind(t, func(t *testing.T, g *journals) {
 		place, err := archive.OpenDirectory(t.TempDir(), false)
 		if err != nil {
@@ -298,6 +304,7 @@ func forgetRecalled(t *testing.T, state host.State) {
 // TestNoFalseDivergence runs a deterministic program through random crashes, restarts, upgrades and
 // replacements, which receive a snapshot.
 func TestNoFalseDivergence(t *testing.T) {
+	t.Parallel()
 	for seed := range testrun.Size[uint64](1, 2) {
 		eachJournalKind(t, func(t *testing.T, g *journals) {
 			random, names := rand.New(rand.NewPCG(seed, 1)), []string{"a", "b", "c"}

@@ -75,6 +75,7 @@ func TestNoBootstrapWhileAGroupMayExist(t *testing.T) {
 // TestBootstrapIsInterrupted stops a member at each stage of the bootstrap, with and without the
 // loss of its disk.
 func TestBootstrapIsInterrupted(t *testing.T) {
+	t.Parallel()
 	for step := range 6 {
 		withFakeClock(t, func(t *testing.T, g *group) {
 			g.startExpecting("a", "b", "c")

@@ -176,6 +176,7 @@ func TestClientThatReachesOnlyFollowers(t *testing.T) {
 
 // Only c can serve: b is partitioned, d has no group, and e runs another state machine.
 func TestFallbackSkipsUnsuitableMembers(t *testing.T) {
+	t.Parallel()
 	inBubble(t, func(t *testing.T, g *hookedGroup) {
 		g.startAll(host.Config{})
 		g.start("d", host.Config{})

@@ -49,6 +49,7 @@ func (g *journals) commandTime(name string) time.Time {
 }
 
 func TestWrongClockIsOutvoted(t *testing.T) {
+	t.Parallel()
 	for _, names := range [][]string{{"a", "b"}, {"a", "b", "c"}} {
 		for _, skew := range []time.Duration{decade, -decade} {
 			synctest.Test(t, func(t *testing.T) {
@@ -81,6 +82,7 @@ func TestWrongClockIsOutvoted(t *testing.T) {
 }
 
 func TestTimePassesAfterAClockWasAhead(t *testing.T) {
+	t.Parallel()
 	eachJournalKind(t, func(t *testing.T, g *journals) {
 		g.run("a", timeJournal, host.Config{}).SkewClock(decade)
 		advanceClock(10 * time.Second)

@@ -125,6 +125,7 @@ func (d disaster) backup(name string) string {
 var force = host.Config{ForceNewCluster: true}
 
 func TestForceNewCluster(t *testing.T) {
+	t.Parallel()
 	runDisaster(t, func(t *testing.T, d disaster) {
 		d.three()
 		client := d.dial("a", "b", "c")
@@ -202,6 +203,7 @@ func TestForceNewClusterOnLearner(t *testing.T) {
 
 // TestLearnersAreLeftBehind covers a learner that has run for long, and two that have no data yet.
 func TestLearnersAreLeftBehind(t *testing.T) {
+	t.Parallel()
 	runDisaster(t, func(t *testing.T, d disaster) {
 		a, join := d.start("a", host.Config{Bootstrap: true}), []string{"a:1"}
 		d.must(d.mustOpen("b", host.Config{Join: join, Learner: true}).WaitReady(within(t)))
@@ -334,6 +336,7 @@ func TestRestoreIsRejectedAtANewAddress(t *testing.T) {
 
 // TestRecoveryCrashAtEachOperation cuts the power while a group is forced or restored.
 func TestRecoveryCrashAtEachOperation(t *testing.T) {
+	t.Parallel()
 	runDisaster(t, func(t *testing.T, d disaster) {
 		old := powercut.New(0)
 		d.mustOpen("a", host.Config{Bootstrap: true, FS: old.FS()})
@@ -374,6 +377,7 @@ func TestRecoveryCrashAtEachOperation(t *testing.T) {
 
 // TestRandomDisasters mixes writes, backups, crashes, forced groups and restores.
 func TestRandomDisasters(t *testing.T) {
+	t.Parallel()
 	runDisaster(t, func(t *testing.T, d disaster) {
 		rng := mathrand.New(mathrand.NewPCG(1, uint64(len(t.Name()))))
 		names := []string{"a", "b"}

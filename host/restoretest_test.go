@@ -172,6 +172,7 @@ func TestRestoreTestsAreOptIn(t *testing.T) {
 
 // TestRestoreTestOnAFailingDisk lets each test write more than the previous one, until one passes.
 func TestRestoreTestOnAFailingDisk(t *testing.T) {
+	t.Parallel()
 	runDisaster(t, func(t *testing.T, d disaster) {
 		var tests, left atomic.Int64
 		cfg := d.archived(func() host.State {

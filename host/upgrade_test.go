@@ -196,6 +196,7 @@ func (g *journals) wantNotServing(name string, want error) {
 }
 
 func TestVersionRisesWhenAllMembersSupportIt(t *testing.T) {
+	t.Parallel()
 	eachJournalKind(t, func(t *testing.T, g *journals) {
 		g.runAll(journalAt(1), "a", "b", "c")
 		g.run("learner", journalAt(1), host.Config{Learner: true})
@@ -218,6 +219,7 @@ func TestVersionRisesWhenAllMembersSupportIt(t *testing.T) {
 }
 
 func TestHoldUpgradeKeepsRollbackPossible(t *testing.T) {
+	t.Parallel()
 	eachJournalKind(t, func(t *testing.T, g *journals) {
 		g.runAll(journalAt(1), "a", "b", "c")
 		g.run("c", journalAt(2), host.Config{HoldUpgrade: true})
@@ -232,6 +234,7 @@ func TestHoldUpgradeKeepsRollbackPossible(t *testing.T) {
 }
 
 func TestOlderProgramIsRejected(t *testing.T) {
+	t.Parallel()
 	eachJournalKind(t, func(t *testing.T, g *journals) {
 		const remedy = "run a program that supports version 2"
 		g.runAll(journalAt(1), "a", "b", "c")
