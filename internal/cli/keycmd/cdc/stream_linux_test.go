@@ -52,6 +52,7 @@ func TestReaderExits(t *testing.T) {
 // TestStopBehindAStalledPipe checks that the feed stops although its write blocks, leaves only
 // whole lines in the pipe, and resumes with the change that it had not delivered.
 func TestStopBehindAStalledPipe(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t)
 	c.put("a")
 	large := new(pb.TxnRequest) // its lines exceed the capacity of a pipe
