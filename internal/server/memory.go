@@ -43,7 +43,7 @@ func limitStore(opts *store.Options, l sizing.Limits) {
 	opts.MaxBlockCacheBytes = cmp.Or(opts.MaxBlockCacheBytes, l.BlockCacheBytes)
 	opts.ResponseBytes = cmp.Or(opts.ResponseBytes, l.ResponseBytes)
 	opts.IndexBuildBytes = cmp.Or(opts.IndexBuildBytes, l.UsableBytes/2)
-	opts.HistoryIndexBytes = cmp.Or(opts.HistoryIndexBytes, l.UsableBytes/8)
+	opts.IndexBytes = cmp.Or(opts.IndexBytes, l.IndexBytes)
 }
 
 // watchOptions returns the limits of the watch hub.

@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+
+	"github.com/kvorum/kvorum/internal/kv/keyrun"
+	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
 // One call of Changes does a bounded amount of work, because the other watchers of a stream wait
@@ -93,85 +96,89 @@ func (c *changeSearch) trim() {
 	c.sorted = len(c.found)
 }
 
-// searchIndex searches both indexes. s must be pinned or locked.
+// searchIndex searches all runs and layers. s must be pinned or locked.
 func (c *changeSearch) searchIndex(s *State) error {
 	switch {
 	case c.from < s.meta.compacted:
 		return ErrCompacted
 	case c.to > s.meta.revision:
 		return ErrFutureRev
-	case c.from <= s.disk.horizon && s.hasHistoryOnDisk():
-		if err := c.searchDisk(s); err != nil {
+	}
+	for _, r := range s.disk.runs { // oldest first, because the limit may make the others needless
+		if r.Last < c.from || r.First > c.to {
+			continue
+		}
+		if err := c.searchRun(s.source(), r); err != nil {
 			return err
 		}
 	}
 	visit := func(e *entry) bool {
 		if c.work--; e.main >= c.from {
-			c.searchEntry(e, s.disk.horizon)
+			c.searchEntry(e)
 		}
 		return c.work >= 0
 	}
-	s.live.ascendChanged(c.iv, c.from, visit)
-	s.dead.ascendChanged(c.iv, c.from, visit)
+	for _, l := range s.layers() {
+		l.live.ascendChanged(c.iv, c.from, visit)
+		l.dead.ascendChanged(c.iv, c.from, visit)
+	}
 	if c.work < 0 {
 		return errLong
 	}
 	return nil
 }
 
-// searchEntry adds the changes of a key, except for those that searchDisk finds.
-func (c *changeSearch) searchEntry(e *entry, horizon int64) {
-	from := c.from
-	if !isLong(e.key) {
-		from = max(from, horizon+1)
-	}
+// searchEntry adds the changes of a key in one layer.
+func (c *changeSearch) searchEntry(e *entry) {
 	older := e.older()
-	for _, r := range older[countUpTo(older, from-1):] {
+	for _, r := range older[countUpTo(older, c.from-1):] {
 		if c.work--; r.main > c.to || c.work < 0 {
 			return
 		}
 		c.add(r)
 	}
-	if from <= e.main && e.main <= c.to {
+	if c.from <= e.main && e.main <= c.to {
 		c.add(olderRevision{e.main, e.sub, e.dead()})
 	}
 }
 
-// searchDisk adds the changes up to the horizon. It moves backward, because the disk index lists
-// the oldest revision of a key last.
-func (c *changeSearch) searchDisk(s *State) error {
-	if 2*diskWork*s.live.count(c.iv) > c.work { // most keys take two steps or more
-		return errLong
+// searchRun adds the changes in a run.
+func (c *changeSearch) searchRun(from pebbledb.Reader, r *keyrun.Run) error {
+	it := runIterators.Get().(*keyrun.Iterator)
+	defer runIterators.Put(it)
+	pages := keyrun.Pages{Since: c.from, Until: c.iv.end}
+	if c.iv.single {
+		pages.Until = c.iv.start
 	}
-	d, err := newDiskIterator(s.source(), diskIndexPrefix)
-	if err != nil {
-		return err
+	it.Reset(r, from, pages)
+	for it.Seek(c.iv.start, c.to); c.iv.containsPosition(it) && c.work >= 0; c.work -= diskWork {
+		c.searchKey(it, string(it.Key()))
 	}
-	switch {
-	case c.iv.single:
-		d.seekOldest(c.iv.start, c.from)
-	case c.iv.unbounded:
-		d.load(d.it.Last())
-	default:
-		d.seekBefore(c.iv.end)
-	}
-	var skipped string // a step is cheaper than a seek, so only a key's second skip is a seek
-	for ; d.valid() && string(d.key) >= c.iv.start && c.work >= 0; c.work -= diskWork {
-		switch main := d.rev.Main; {
-		case c.from <= main && main <= min(c.to, s.disk.horizon):
-			c.work += diskWork - 1 // a scan would not save this step
-			c.add(d.older())
-			d.load(d.it.Prev())
-		case !d.isAt(skipped):
-			skipped = string(d.key)
-			d.load(d.it.Prev())
-		case main < c.from:
-			d.seekOldest(skipped, c.from)
-		default:
-			d.seekBefore(skipped)
+	return indexError(it.Err())
+}
+
+// searchKey adds the changes of the key at which the iterator is, and moves it to the next key.
+func (c *changeSearch) searchKey(it *keyrun.Iterator, key string) {
+	seen := 0
+	for it.SkipTo(key, c.to); it.IsAt(key) && it.Main() >= c.from; it.SkipTo(key, c.to) {
+		// The run has the newest changes first, but the oldest are wanted. Halving the range of
+		// revisions reaches them without visiting all others.
+		if seen > c.limit && it.Main() > c.from {
+			seen = 0
+			c.to = c.from + (it.Main()-c.from)/2
+			c.found = slices.DeleteFunc(c.found, func(r Revision) bool { return r.Main > c.to })
+			continue
 		}
+		change := it.Change()
+		if change == nil {
+			return
+		}
+		c.add(olderRevision{change.Main, change.Sub, change.Deleted})
+		seen++
+		c.work--
+		it.Next()
 	}
-	return d.close()
+	it.SkipTo(key, 0)
 }
 
 // scanRecords reads the records in order until the limit or the work is exhausted. It reads at

@@ -87,10 +87,10 @@ func TestChangesOfManyKeys(t *testing.T) {
 }
 
 // TestChangesIgnoreOtherWrites checks that a search costs nothing for the changes of other keys,
-// nor, in memory, for the unchanged keys of its range. A search that runs out of work ends early.
+// nor for the unchanged keys of its range. A search that runs out of work ends early.
 func TestChangesIgnoreOtherWrites(t *testing.T) {
-	for indexBytes, end := range map[int64]string{0: "quiet0", 10_000: "quiet/0010"} {
-		s := openState(t, openDB(t), Options{HistoryIndexBytes: indexBytes})
+	for _, indexBytes := range []int64{0, 10_000} {
+		s := openState(t, openDB(t), Options{IndexBytes: indexBytes})
 		write(t, s, func(w *Writer) {
 			for i := range 5000 {
 				w.Put(fmt.Appendf(nil, "quiet/%04d", i), nil, 0)
@@ -107,10 +107,10 @@ func TestChangesIgnoreOtherWrites(t *testing.T) {
 		if busy, _, err := s.Changes(Selection{Key: "other/1"}, 3, 5002, 99); len(busy) != 50 {
 			t.Errorf("found %d changes of a busy key, %v", len(busy), err)
 		}
-		for _, of := range []Selection{{Key: "quiet/0007"}, {Key: "quiet/", End: end}} {
+		for _, of := range []Selection{{Key: "quiet/0007"}, {Key: "quiet/", End: "quiet0"}} {
 			changes, next, err := s.Changes(of, 3, s.Revision(), 10)
 			if !slices.Equal(changes, []Revision{{1003, 1}}) || next != s.Revision()+1 ||
-				s.NeedsDiskIndex(1003) != (indexBytes > 0) {
+				(s.disk.horizon > 1003) != (indexBytes > 0) {
 				t.Errorf("%+v, %+v: %v, next %d, %v", of, s.disk, changes, next, err)
 			}
 		}

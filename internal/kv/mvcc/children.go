@@ -1,6 +1,10 @@
 package mvcc
 
-import "strings"
+import (
+	"cmp"
+	"context"
+	"strings"
+)
 
 // Listing an older revision has to visit keys one at a time. One call counts at most maxCountedKeys
 // keys that existed at that revision, and skips at most maxSkippedKeys that did not.
@@ -31,8 +35,8 @@ type Listing struct {
 	// Revision is the latest revision, and Compacted is the oldest readable one.
 	Revision, Compacted int64
 	Children            []Child
-	// More is true if there may be further children, starting at the key Next. At an older
-	// revision, More can be true even if Children is empty.
+	// More is true if there may be further children, starting at the key Next. More can be true
+	// even if Children is empty.
 	More bool
 	Next string
 	// Previous is the key at which the listing starts, if earlier children may exist. Pass it as
@@ -71,12 +75,9 @@ func (s *State) children(b ListRequest, maxSkipped int) (*Listing, error) {
 	level := &Listing{Revision: c.meta.revision, Compacted: max(c.meta.compacted, 0)}
 	w := &walker{prefix: b.Prefix, skipBudget: maxSkipped}
 	if w.latest = b.Revision <= 0 || b.Revision == c.meta.revision; w.latest {
-		b.Revision, c.dead = c.meta.revision, newTree()
+		b.Revision = c.meta.revision
 	}
-	var err error
-	if w.keys, err = c.cursor(b.Revision, b.Revision < c.disk.horizon); err != nil {
-		return nil, err
-	}
+	w.keys = c.cursor(b.Revision, false)
 	w.keys.existenceOnly = true
 	from := b.first()
 	if b.Back > 0 && b.From != "" {
@@ -109,7 +110,7 @@ func (s *State) children(b ListRequest, maxSkipped int) (*Listing, error) {
 	if w.exhausted {
 		level.More, level.Next = true, w.keys.entry.key
 	}
-	return level, w.keys.close()
+	return level, w.keys.failure()
 }
 
 // first returns the lowest key that the listing can include.
@@ -186,7 +187,10 @@ func (w *walker) entry() *entry {
 func (w *walker) countAndSkip(prefix string) (count int64, atLeast bool) {
 	end := prefixEnd(prefix)
 	if w.latest {
-		count = int64(w.keys.live.count(interval{start: prefix, end: end, unbounded: end == ""}))
+		var err error
+		count, err = w.keys.s.countAt(context.Background(),
+			interval{start: prefix, end: end, unbounded: end == ""}, w.keys.at)
+		w.keys.err = cmp.Or(w.keys.err, err)
 	} else {
 		for e := w.entry(); e != nil && strings.HasPrefix(e.key, prefix); e = w.entry() {
 			count++

@@ -39,13 +39,10 @@ func (s *State) Deleted(q DeletedRequest) (DeletedKeys, error) {
 func (s *State) deleted(q DeletedRequest, maxVisited int) (out DeletedKeys, err error) {
 	c, snapshot := s.pin()
 	defer snapshot.Close()
-	if !c.hasHistoryOnDisk() {
-		c.live = newTree() // needed only to tell whether a key on disk was created again
+	if !c.isLayered() {
+		c.live = newTree() // needed only to tell whether a lower layer's key was created again
 	}
-	keys, err := c.cursor(c.meta.revision, true)
-	if err != nil {
-		return out, err
-	}
+	keys := c.cursor(c.meta.revision, true)
 	text := strings.ToLower(q.Text)
 	keys.ascend(interval{start: q.From, end: q.End, unbounded: q.End == ""}, func(e *entry) bool {
 		if maxVisited--; maxVisited < 0 {
@@ -62,7 +59,7 @@ func (s *State) deleted(q DeletedRequest, maxVisited int) (out DeletedKeys, err 
 		return true
 	})
 	out.Keys = NewestDeleted(out.Keys, q.Limit)
-	return out, keys.close()
+	return out, keys.failure()
 }
 
 // NewestDeleted sorts keys in place, newest first, and returns the first limit of them.

@@ -67,10 +67,8 @@ func (s *State) since(ctx context.Context, q DiffRequest, maxSkipped, compareBud
 	past := &Diff{Revision: c.meta.revision}
 	end := prefixEnd(q.Prefix)
 	keys := interval{start: max(q.Prefix, q.From), end: end, unbounded: end == ""}
-	all, err := c.cursor(q.Revision, true)
-	if err != nil {
-		return nil, err
-	}
+	all := c.cursor(q.Revision, true)
+	var err error
 	all.ascend(keys, func(e *entry) bool {
 		if len(past.Differences) == q.Limit || maxSkipped <= 0 || compareBudget <= 0 {
 			past.More, past.Next = true, e.key
@@ -99,7 +97,7 @@ func (s *State) since(ctx context.Context, q DiffRequest, maxSkipped, compareBud
 		past.Differences = append(past.Differences, d)
 		return true
 	})
-	if err := cmp.Or(all.close(), err); err != nil {
+	if err := cmp.Or(all.failure(), err); err != nil {
 		return nil, err
 	}
 	return past, nil

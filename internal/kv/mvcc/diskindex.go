@@ -2,289 +2,324 @@ package mvcc
 
 import (
 	"bytes"
-	"cmp"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"strings"
+	"slices"
+	"sync"
 
-	"github.com/cespare/xxhash/v2"
-
+	"github.com/kvorum/kvorum/internal/kv/keyrun"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
-// The disk index replaces the in-memory index for the revisions before a horizon; see Spill. It
-// lists the records by key, newest first:
+// The disk index has the changes up to a revision called the horizon, as a list of runs:
 //
-//	'h'                                  horizon | total | dequeued: see diskIndex; 8 bytes each
-//	'h' | key | 00 00 | ^main | ^sub     entry.sized, 4 bytes | the record without key and value
-//	'i' | main | sub                     the same with the key; see isLong
+//	'j' | 'h'            the header: diskIndexFormat, then the numbers of diskIndex and the IDs of
+//	                     its runs, 8 bytes each
+//	'j' | 'q' | offset   an item of the disk queue; see diskqueue.go
+//	'j' | slot | ...     a record of a run; see package keyrun
 //
-// A zero byte in a key is written as 00 ff. Invariant: up to and including the horizon, the disk
-// index lists exactly the records. An unfinished step of Spill can leave entries for later ones.
-// Like summaries, the disk index is derived data that no hash covers.
+// It belongs to one member. No hash covers it, no snapshot contains it, and older releases ignore
+// it. It thus needs no feature level, but Open must check that it still matches the records.
+//
+// Invariant: while there is a disk index, this release prunes no record after the horizon.
 const (
-	diskIndexPrefix = 'h'
-	longKeyPrefix   = 'i'
-	maxDiskKeyBytes = 1 << 10
-	// diskSuffixBytes is the length of the part of a Pebble key that follows the escaped key.
-	diskSuffixBytes = 14
+	diskIndexPrefix = keyrun.Prefix
+	diskHeaderKey   = string(diskIndexPrefix) + "h"
+	// diskIndexFormat identifies the format of all those records. An index with another is rebuilt.
+	diskIndexFormat = 1
+	// Releases up to 0.5.0 kept an index of the history from this prefix up to diskIndexPrefix.
+	// They rebuild it if it is missing.
+	oldIndexPrefix = 'g'
+	// maxInlineBytes is the size of the largest value that the disk index repeats. The records are
+	// in revision order, so a list would otherwise read a whole block for each small value.
+	maxInlineBytes = 128
 )
 
-// isLong reports whether a key is too long for a Pebble key: the index blocks of its SSTables would
-// outgrow the block cache. All revisions of such a key stay in memory, and only Open reads them.
-func isLong(key string) bool { return len(key) > maxDiskKeyBytes }
+// ErrCorruptIndex is wrapped by the errors for a disk index that is malformed or does not match the
+// records. It wraps ErrMalformed.
+var ErrCorruptIndex = fmt.Errorf("%w in the disk index", ErrMalformed)
+
+// indexError wraps an error from reading the disk index. It returns nil for nil.
+func indexError(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, keyrun.ErrMalformed):
+		return fmt.Errorf("%w: %w", ErrCorruptIndex, err)
+	}
+	return fmt.Errorf("failed to read the disk index: %w", err)
+}
 
 // diskIndex describes the disk index and its queue. It is zero if the database has neither.
 type diskIndex struct {
 	horizon int64
+	// runs is ordered by revision. The slice is never modified, so a copy stays consistent.
+	runs []*keyrun.Run
+	// currentBytes is the logical size of the keys that existed at the horizon.
+	currentBytes int64
 	// total, freed and dequeued are offsets in the queue, as in garbage. An item counts as dequeued
-	// once its record has been deleted.
-	total, freed, dequeued int64
+	// once its record has been deleted. The runs no longer list the items before merged.
+	total, freed, dequeued, merged int64
+}
+
+// stored returns the numbers in the header. The field freed follows from the compaction revision.
+func (d *diskIndex) stored() []*int64 {
+	return []*int64{&d.horizon, &d.currentBytes, &d.total, &d.dequeued, &d.merged}
 }
 
 func (d diskIndex) write(b pebbledb.Batch) error {
-	var value []byte
-	for _, n := range []int64{d.horizon, d.total, d.dequeued} {
-		value = binary.BigEndian.AppendUint64(value, uint64(n))
+	value := []byte{diskIndexFormat}
+	for _, n := range d.stored() {
+		value = binary.BigEndian.AppendUint64(value, uint64(*n))
 	}
-	return b.Set([]byte{diskIndexPrefix}, value)
+	for _, r := range d.runs {
+		value = binary.BigEndian.AppendUint64(value, r.ID)
+	}
+	return b.Set([]byte(diskHeaderKey), value)
 }
 
-// readDiskIndex returns the description of the disk index in a database with the given metadata.
+// readDiskIndex opens the disk index of a database with the given metadata.
 func readDiskIndex(db pebbledb.Reader, m meta) (d diskIndex, err error) {
-	value, closer, err := db.Get([]byte{diskIndexPrefix})
+	header, closer, err := db.Get([]byte(diskHeaderKey))
 	if errors.Is(err, pebbledb.ErrNotFound) {
 		return d, nil
 	} else if err != nil {
-		return d, err
+		return d, indexError(err)
 	}
 	defer closer.Close()
-	if len(value) == 24 {
-		for i, n := range []*int64{&d.horizon, &d.total, &d.dequeued} {
-			*n = int64(binary.BigEndian.Uint64(value[8*i:]))
-		}
+	malformed := fmt.Errorf("%w: header %x", ErrCorruptIndex, header)
+	if len(header) < 1+8*len(d.stored()) || len(header)%8 != 1 || header[0] != diskIndexFormat {
+		return d, malformed
+	}
+	rest := header[1:]
+	for _, n := range d.stored() {
+		*n, rest = int64(binary.BigEndian.Uint64(rest)), rest[8:]
 	}
 	if d.horizon < 1 || d.horizon > m.revision || d.dequeued < 0 || d.dequeued > d.total {
-		return d, fmt.Errorf("%w: header of the disk index: %x", ErrMalformed, value)
+		return d, malformed
+	}
+	for id := range slices.Chunk(rest, 8) {
+		r, err := keyrun.Open(db, binary.BigEndian.Uint64(id))
+		if err != nil {
+			return d, indexError(err)
+		}
+		d.runs = append(d.runs, r)
 	}
 	d.freed = d.dequeued
 	d.freed, err = d.upTo(db, m.compacted)
 	return d, err
 }
 
-// appendDiskPrefix appends the prefix that the Pebble keys of all revisions of key share.
-func appendDiskPrefix(b []byte, key string) []byte {
-	b = append(append(b, diskIndexPrefix), strings.ReplaceAll(key, "\x00", "\x00\xff")...)
-	return append(b, 0, 0)
-}
-
-func appendDiskKey(b []byte, key string, rev Revision) []byte {
-	if isLong(key) {
-		out := appendRecordKey(b, rev)
-		out[len(b)] = longKeyPrefix
-		return out
+// deleteOthers deletes the index records that d does not use: those of an older release, of a
+// discarded index, and of work that a restart has interrupted.
+func (d diskIndex) deleteOthers(db pebbledb.DB) error {
+	b := db.NewBatch()
+	defer b.Close()
+	unused := []pebbledb.Bounds{
+		{Lower: []byte{oldIndexPrefix}, Upper: []byte{diskIndexPrefix}},
+		{Lower: appendQueueKey(nil, d.total+1), Upper: queueBounds().Upper},
 	}
-	b = binary.BigEndian.AppendUint64(appendDiskPrefix(b, key), ^uint64(rev.Main))
-	return binary.BigEndian.AppendUint32(b, ^rev.Sub)
-}
-
-func appendDiskValue(b []byte, e *entry) []byte {
-	r := record{create: e.create, version: e.version, lease: e.lease(), tombstone: e.dead()}
-	if isLong(e.key) {
-		r.key = []byte(e.key)
+	if d.horizon == 0 {
+		unused[1].Lower = []byte(diskHeaderKey)
 	}
-	return appendRecordHead(binary.BigEndian.AppendUint32(b, e.sized), e.main, r)
-}
-
-// decodeDiskKey returns the revision of an entry, or zero if b is malformed, and its key unless
-// that is long. The key may alias b.
-func decodeDiskKey(b []byte) (key []byte, rev Revision) {
-	if b[0] == longKeyPrefix {
-		rev, _ = decodeSummaryKey(b) // the same layout
-		return nil, rev
-	}
-	end := len(b) - diskSuffixBytes
-	if end < 1 || b[end] != 0 || b[end+1] != 0 {
-		return nil, rev
-	}
-	key, tail := b[1:end], b[end+2:]
-	if zeros := bytes.Count(key, []byte{0}); zeros > 0 {
-		if key = bytes.ReplaceAll(key, []byte{0, 0xff}, []byte{0}); len(key)+zeros != end-1 {
-			return nil, rev
+	for _, keys := range unused {
+		// A range deletion slows down reads until it is compacted, even if it deletes nothing.
+		switch found, err := hasKeys(db.Reader, keys); {
+		case err != nil:
+			return indexError(err)
+		case found:
+			if err := b.DeleteRange(keys.Lower, keys.Upper); err != nil {
+				return err
+			}
 		}
 	}
-	return key, Revision{int64(^binary.BigEndian.Uint64(tail)), ^binary.BigEndian.Uint32(tail[8:])}
+	ids, err := keyrun.List(db.Reader)
+	for _, id := range ids {
+		if !slices.ContainsFunc(d.runs, func(r *keyrun.Run) bool { return r.ID == id }) {
+			err = errors.Join(err, keyrun.Delete(b, id))
+		}
+	}
+	if err != nil || b.Count() == 0 {
+		return indexError(err)
+	}
+	return b.Commit()
 }
 
-// decodeDiskEntry decodes one revision of the disk index.
-func decodeDiskEntry(diskKey, value []byte) (*entry, error) {
-	key, rev := decodeDiskKey(diskKey)
-	if rev.Main < 1 || len(value) < 4 {
-		return nil, malformedDiskEntry(diskKey)
-	}
-	r, err := decodeRecord(value[4:], rev.Main)
+func hasKeys(from pebbledb.Reader, keys pebbledb.Bounds) (bool, error) {
+	it, err := from.NewIter(keys)
 	if err != nil {
-		return nil, err
+		return false, err
 	}
-	e, long := loadedOf(rev, r).entry, diskKey[0] == longKeyPrefix
-	if e.sized = binary.BigEndian.Uint32(value); !long {
-		e.key = string(key)
-	}
-	if e.dead() != r.tombstone || isLong(e.key) != long {
-		return nil, malformedDiskEntry(diskKey)
-	}
-	return e, nil
+	return it.First(), it.Close()
 }
 
-func malformedDiskEntry(diskKey []byte) error {
-	return fmt.Errorf("%w: disk index key %x", ErrMalformed, diskKey)
-}
-
-// diskIterator is a position in the disk index. After an error, it has no further entries.
-type diskIterator struct {
-	// key and rev are those of the position, and zero at the end. Most positions are only passed,
-	// so the rest is decoded on demand. key is valid until the next move, and nil for a long key.
-	key []byte
-	rev Revision
-
-	it      pebbledb.Iterator
-	scratch []byte
-	err     error
-}
-
-// newDiskIterator returns an iterator that ends after diskIndexPrefix or after longKeyPrefix.
-func newDiskIterator(from pebbledb.Reader, lastPrefix byte) (*diskIterator, error) {
-	it, err := from.NewIter(pebbledb.Bounds{
-		Lower: []byte{diskIndexPrefix, 0}, Upper: []byte{lastPrefix + 1},
-	})
-	if err != nil {
-		return nil, err
-	}
-	return &diskIterator{it: it}, nil
-}
-
-// close returns the first error of any call.
-func (d *diskIterator) close() error {
-	if err := errors.Join(d.err, d.it.Close()); err != nil {
-		return fmt.Errorf("failed to read the disk index: %w", err)
-	}
-	return nil
-}
-
-// load sets the position after a move that returned valid.
-func (d *diskIterator) load(valid bool) {
-	if d.key, d.rev = nil, (Revision{}); d.err != nil {
-		return
-	}
-	if !valid {
-		d.err = d.it.Error() // the next seek would clear it
-	} else if key, rev := decodeDiskKey(d.it.Key()); rev.Main < 1 {
-		d.err = malformedDiskEntry(d.it.Key())
-	} else {
-		d.key, d.rev = key, rev
+// keepSections divides memory among the sections of the runs. Small runs come first, because a
+// search visits each run, and their filters save as many reads as those of a large one.
+func keepSections(runs []*keyrun.Run, maxBytes int64) {
+	for _, r := range slices.Backward(runs) {
+		maxBytes = r.KeepSections(maxBytes)
 	}
 }
 
-func (d *diskIterator) valid() bool { return d.err == nil && d.rev.Main > 0 }
+// weight returns the number of keys that existed at the horizon.
+func (d diskIndex) weight() (keys int64) {
+	for _, r := range d.runs {
+		keys += r.Weight
+	}
+	return keys
+}
 
-// entry returns the revision at the position, or nil at the end.
-func (d *diskIterator) entry() (e *entry) {
-	if value := d.value(); value != nil {
-		e, d.err = decodeDiskEntry(d.it.Key(), value)
+var runIterators = sync.Pool{New: func() any { return new(keyrun.Iterator) }}
+
+// find returns an entry that has the last change of key at or before a revision, or nil.
+func (d diskIndex) find(from pebbledb.Reader, c *cache, key string, at int64) (*entry, error) {
+	if len(d.runs) == 0 {
+		return nil, nil
+	}
+	if e := c.stored.get(key, d.horizon); e != nil && e.main <= at {
+		return e, nil
+	}
+	e, err := findInRuns(from, d.runs, key, at)
+	if e != nil {
+		c.misses.Add(1)
+	}
+	return e, err
+}
+
+func findInRuns(from pebbledb.Reader, runs []*keyrun.Run, key string, at int64) (*entry, error) {
+	it := runIterators.Get().(*keyrun.Iterator)
+	defer runIterators.Put(it)
+	hash := keyrun.Hash(key)
+	for _, r := range slices.Backward(runs) {
+		var e *entry
+		it.Reset(r, from, keyrun.Pages{})
+		if r.First <= at && it.Find(key, hash) {
+			e = storedEntry(it, key, true)
+		}
+		if e != nil && e.main > at {
+			e = e.withChangeAt(it, at)
+		}
+		if e != nil || it.Err() != nil {
+			return e, indexError(it.Err())
+		}
+	}
+	return nil, nil
+}
+
+// storedEntry converts the latest change of key in a run. It returns nil after an error.
+func storedEntry(it *keyrun.Iterator, key string, withValue bool) *entry {
+	c := it.Change()
+	if c == nil {
+		return nil
+	}
+	e := &entry{
+		key: key, main: c.Main, sub: c.Sub, create: c.Create, version: c.Version,
+		sized: c.ValueBytes & valueBits,
+	}
+	if c.Deleted {
+		e.sized |= deadBit
+	}
+	if c.Followed {
+		e.sized |= followedBit
+	}
+	if c.Lease != 0 {
+		e.more = &history{lease: c.Lease}
+	}
+	if c.HasValue && withValue {
+		e.value.Store(new(bytes.Clone(c.Value)))
 	}
 	return e
 }
 
-// older is a cheaper form of entry.
-func (d *diskIterator) older() olderRevision {
-	value := d.value()
-	dead := value == nil || binary.BigEndian.Uint32(value)&deadBit != 0
-	return olderRevision{d.rev.Main, d.rev.Sub, dead}
-}
-
-// value returns at least four bytes, or nil at the end.
-func (d *diskIterator) value() []byte {
-	if !d.valid() {
+// withChangeAt returns a copy of e with the last change at or before a revision that a run has for
+// its key, or nil if there is none. The iterator must be at that key.
+func (e *entry) withChangeAt(it *keyrun.Iterator, at int64) *entry {
+	it.SkipTo(e.key, at)
+	if !it.IsAt(e.key) {
 		return nil
 	}
-	value, err := d.it.ValueAndErr()
-	if err != nil || len(value) < 4 {
-		d.err = cmp.Or(err, malformedDiskEntry(d.it.Key()))
+	c := it.Change()
+	if c == nil {
 		return nil
 	}
-	return value
+	return e.copyWith([]olderRevision{{c.Main, c.Sub, c.Deleted}})
 }
 
-func (d *diskIterator) first() { d.load(d.it.First()) }
-
-// isAt reports whether the position is a revision of key.
-func (d *diskIterator) isAt(key string) bool { return d.key != nil && string(d.key) == key }
-
-// seek moves to the last revision of key at or before main. If there is none, it moves to the
-// newest revision of the next key.
-func (d *diskIterator) seek(key string, main int64) {
-	d.scratch = appendDiskPrefix(d.scratch[:0], key)
-	d.scratch = binary.BigEndian.AppendUint64(d.scratch, ^uint64(max(main, 0)))
-	d.load(d.it.SeekGE(d.scratch))
-}
-
-// seekBefore moves to a revision of the last key before key.
-func (d *diskIterator) seekBefore(key string) {
-	d.scratch = appendDiskPrefix(d.scratch[:0], key)
-	d.load(d.it.SeekLT(d.scratch))
-}
-
-// seekOldest moves to the first revision of key at or after main. If there is none, it moves to the
-// oldest revision of the previous key.
-func (d *diskIterator) seekOldest(key string, main int64) {
-	d.scratch = appendDiskPrefix(d.scratch[:0], key)
-	d.scratch = binary.BigEndian.AppendUint64(d.scratch, ^uint64(max(main-1, 0)))
-	d.load(d.it.SeekLT(d.scratch))
-}
-
-// next moves to the previous revision of the same key, or else to the next key.
-func (d *diskIterator) next() { d.load(d.it.Next()) }
-
-// skip moves to the next key if the position is a revision of key.
-func (d *diskIterator) skip(key string) {
-	if d.isAt(key) {
-		d.next() // cheaper than a seek, and many keys have one revision
-	}
-	if d.isAt(key) {
-		d.seek(key, 0)
-	}
-}
-
-// verifyDiskIndex compares the disk index with the records that it must list. Their orders differ,
-// so it compares the sums of their hashes.
-func (s *State) verifyDiskIndex(progress *loadProgress) error {
-	if s.disk.horizon == 0 {
-		return nil
-	}
-	var difference uint64
-	var encoded []byte
-	hash := func(e *entry) uint64 {
-		e.sized &^= followedBit // the following record may have been pruned
-		encoded = appendDiskValue(appendDiskKey(encoded[:0], e.key, e.revision()), e)
-		return xxhash.Sum64(encoded)
-	}
-	d, err := newDiskIterator(s.db.Reader, longKeyPrefix)
-	if err != nil {
-		return err
-	}
-	for d.first(); d.valid(); d.next() {
-		if e := d.entry(); e != nil && e.main <= s.disk.horizon {
-			difference += hash(e)
+// weightAt returns the number of keys in iv that the changes up to a revision leave. iv must not be
+// empty or a single key.
+func (d diskIndex) weightAt(
+	ctx context.Context, from pebbledb.Reader, iv interval, at int64,
+) (weight int64, err error) {
+	it := runIterators.Get().(*keyrun.Iterator)
+	defer runIterators.Put(it)
+	for _, r := range d.runs {
+		if r.First > at {
+			break
+		}
+		it.Reset(r, from, keyrun.Pages{})
+		weight -= it.WeightBefore(iv.start)
+		if iv.unbounded {
+			weight += r.Weight
+		} else {
+			weight += it.WeightBefore(iv.end)
+		}
+		if r.Last > at && it.Err() == nil {
+			it.Reset(r, from, keyrun.Pages{Since: at + 1, Until: iv.end})
+			weight -= weightAfter(ctx, it, iv, at)
+		}
+		if it.Err() != nil {
+			return 0, indexError(it.Err())
 		}
 	}
-	err = eachHead(s.db.Reader, 0, s.disk.horizon+1, func(rev Revision, r record) error {
-		difference -= hash(loadedOf(rev, r).entry)
-		return progress.count()
-	})
-	err = errors.Join(err, d.close(), s.disk.verifyQueue(s.db.Reader))
-	if err == nil && difference != 0 {
-		err = fmt.Errorf("%w: the disk index differs from its records", ErrMalformed)
+	return weight, context.Cause(ctx)
+}
+
+// weightAfter returns the total weight of the changes in iv that follow a revision.
+func weightAfter(ctx context.Context, it *keyrun.Iterator, iv interval, at int64) (weight int64) {
+	seen := 0
+	for it.Seek(iv.start, keyrun.Newest); iv.containsPosition(it); it.Next() {
+		if it.Main() > at {
+			weight += it.Weight()
+		}
+		seen++
+		if seen%cancelEvery == 0 && ctx.Err() != nil {
+			break
+		}
 	}
-	return err
+	return weight
+}
+
+// containsPosition reports whether an iterator that has started in iv is still at a change in it.
+func (iv interval) containsPosition(it *keyrun.Iterator) bool {
+	if iv.single {
+		return it.IsAt(iv.start)
+	}
+	return it.Valid() && (iv.unbounded || string(it.Key()) < iv.end)
+}
+
+// eachLeased calls visit for the keys that had a lease at the horizon.
+func (d diskIndex) eachLeased(from pebbledb.Reader, visit func(key string, lease int64)) error {
+	var it keyrun.Iterator
+	for i, r := range d.runs {
+		it.Reset(r, from, keyrun.Pages{Leased: true})
+		for it.Seek("", keyrun.Newest); it.Valid(); it.Next() {
+			if !it.HasLease() {
+				continue
+			}
+			key := string(it.Key())
+			newer, err := findInRuns(from, d.runs[i+1:], key, keyrun.Newest)
+			if err != nil {
+				return err
+			}
+			if c := it.Change(); c != nil && newer == nil {
+				visit(key, c.Lease)
+			}
+		}
+		if it.Err() != nil {
+			return indexError(it.Err())
+		}
+	}
+	return nil
 }

@@ -12,14 +12,21 @@ import (
 // The disk queue holds the items that Spill took from both garbage queues, in the order in which
 // compactions drop them. The fields are those of garbageItem:
 //
-//	'g' | total, 8 bytes     at, 8 bytes | main, 8 bytes | sub, 4 bytes | sized, 4 bytes | key
+//	'j' | 'q' | total, 8 bytes   at, 8 bytes | main, 8 bytes | sub, 4 bytes | sized, 4 bytes | key
 const (
-	diskQueuePrefix = 'g'
-	diskItemBytes   = 24
+	diskQueueKind = 'q'
+	diskItemBytes = 24
 )
 
+func queueBounds() pebbledb.Bounds {
+	return pebbledb.Bounds{
+		Lower: []byte{diskIndexPrefix, diskQueueKind},
+		Upper: []byte{diskIndexPrefix, diskQueueKind + 1},
+	}
+}
+
 func appendQueueKey(b []byte, total int64) []byte {
-	return binary.BigEndian.AppendUint64(append(b, diskQueuePrefix), uint64(total))
+	return binary.BigEndian.AppendUint64(append(b, diskIndexPrefix, diskQueueKind), uint64(total))
 }
 
 func appendQueueValue(b []byte, d garbageItem) []byte {
@@ -30,11 +37,11 @@ func appendQueueValue(b []byte, d garbageItem) []byte {
 }
 
 func decodeQueueItem(key, value []byte) (garbageItem, error) {
-	if len(key) != 9 || key[1] > 0x7f || len(value) < diskItemBytes {
-		return garbageItem{}, fmt.Errorf("%w: disk queue key %x", ErrMalformed, key)
+	if len(key) != 10 || key[2] > 0x7f || len(value) < diskItemBytes {
+		return garbageItem{}, fmt.Errorf("%w: queue key %x", ErrCorruptIndex, key)
 	}
 	return garbageItem{
-		total: int64(binary.BigEndian.Uint64(key[1:])),
+		total: int64(binary.BigEndian.Uint64(key[2:])),
 		at:    int64(binary.BigEndian.Uint64(value)),
 		main:  int64(binary.BigEndian.Uint64(value[8:])),
 		sub:   binary.BigEndian.Uint32(value[16:]),
@@ -47,16 +54,14 @@ func decodeQueueItem(key, value []byte) (garbageItem, error) {
 type queueReader struct{ pebbledb.Iterator }
 
 func newQueueReader(from pebbledb.Reader) (queueReader, error) {
-	it, err := from.NewIter(pebbledb.Bounds{
-		Lower: []byte{diskQueuePrefix}, Upper: []byte{diskQueuePrefix + 1},
-	})
+	it, err := from.NewIter(queueBounds())
 	return queueReader{it}, err
 }
 
 // item returns the item that covers an offset.
 func (q queueReader) item(offset int64) (garbageItem, error) {
 	missing := func() error {
-		return fmt.Errorf("%w: the disk queue lacks offset %d", ErrMalformed, offset)
+		return fmt.Errorf("%w: the queue lacks offset %d", ErrCorruptIndex, offset)
 	}
 	if !q.SeekGE(appendQueueKey(nil, offset+1)) {
 		return garbageItem{}, cmp.Or(q.Error(), missing())

@@ -24,12 +24,17 @@
 // scans need no lock. Point reads and short ranges hold a read lock while they search the index,
 // and read from Pebble after releasing it.
 //
-// # Long histories
+// # Large indexes
 //
-// If the history outgrows its share of memory, Spill moves the index of its oldest part to Pebble,
-// up to a revision called the horizon. Writes, and reads from the horizon onward, use only memory.
-// Older reads use a cursor, which merges both indexes. Open loads the keys as of the horizon from
-// the disk index, and reads only the later records.
+// An index that outgrows its share of memory moves to disk, and then has these parts, each with the
+// changes of a range of revisions:
+//
+//	active layer   the trees above, for the latest changes
+//	frozen layer   the previous trees, while Spill writes them to disk
+//	runs           the changes up to the horizon, with small values; see package keyrun
+//
+// A read of one key takes the newest part that has a change of it. A cursor merges all parts for a
+// range, and a count adds their weights. Open reads only the records after the horizon.
 //
 // # Compaction
 //

@@ -124,22 +124,15 @@ func (g *garbage) next(at int64) (garbageItem, bool) {
 	return d, true
 }
 
-// peek returns the ith remaining item, if a compaction at the revision drops it.
-func (g *garbage) peek(i int, at int64) (garbageItem, bool) {
-	if i >= g.len() {
-		return garbageItem{}, false
-	}
-	d := g.blocks[(g.head+i)/garbageBlock][(g.head+i)%garbageBlock]
-	return d, d.at <= at
+// peek returns the ith remaining item.
+func (g *garbage) peek(i int) garbageItem {
+	return g.blocks[(g.head+i)/garbageBlock][(g.head+i)%garbageBlock]
 }
 
 // discard dequeues all items that a compaction at the revision drops, and returns the size of those
 // that no compaction has freed yet. Unlike next, it does not affect copies of the queue.
 func (g *garbage) discard(at int64) int64 {
-	n := sort.Search(g.len(), func(i int) bool {
-		_, dropped := g.peek(i, at)
-		return !dropped
-	})
+	n := sort.Search(g.len(), func(i int) bool { return g.peek(i).at > at })
 	g.dequeued = g.upTo(at)
 	for g.head += n; len(g.blocks) > 0 && g.head >= len(g.blocks[0]); g.blocks = g.blocks[1:] {
 		g.head, g.blocks[0] = g.head-len(g.blocks[0]), nil
@@ -167,4 +160,23 @@ func (g *garbage) addAll(all []garbageItem) {
 	for _, d := range all {
 		g.add(d.at, Revision{d.main, d.sub}, d.sized, d.key, d.total)
 	}
+}
+
+// garbageMerger merges copies of both queues, in the order in which compactions drop the items.
+type garbageMerger struct {
+	superseded, tombstones garbage
+	i, j                   int // positions in the two
+}
+
+func (m *garbageMerger) next() (item garbageItem, ok bool) {
+	hasPut, hasTombstone := m.i < m.superseded.len(), m.j < m.tombstones.len()
+	switch {
+	case hasTombstone && (!hasPut || m.tombstones.peek(m.j).at < m.superseded.peek(m.i).at):
+		m.j++
+		return m.tombstones.peek(m.j - 1), true
+	case hasPut:
+		m.i++
+		return m.superseded.peek(m.i - 1), true
+	}
+	return item, false
 }

@@ -6,9 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"slices"
-
-	"github.com/cespare/xxhash/v2"
 
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
@@ -38,8 +35,8 @@ const (
 
 // HashAt returns the CRC-32C of the stored records up to rev, or up to the latest revision if rev
 // is 0. The result depends neither on attribution nor on how far pruning has progressed. HashAt
-// reads a snapshot, so it does not block writes. It needs memory for one record, plus a small
-// amount per key. It is safe for concurrent use.
+// reads a snapshot, so it does not block writes. It needs at most as much memory as a layer of the
+// index. It is safe for concurrent use.
 func (s *State) HashAt(ctx context.Context, rev int64, of HashScope) (h KeysHash, err error) {
 	c, snapshot := s.pin()
 	defer func() { err = errors.Join(err, snapshot.Close()) }()
@@ -55,14 +52,7 @@ func (s *State) HashAt(ctx context.Context, rev int64, of HashScope) (h KeysHash
 	if of == HashRetained {
 		c.meta.compacted = max(h.Revision, 0) // changes only the copy
 	}
-	list := c.retained
-	if s.unindexed != nil {
-		list = c.retainedRecords
-	}
-	retained, err := list(ctx)
-	if err == nil {
-		h.Hash, err = c.hashRecords(ctx, retained, max(h.Revision, 0))
-	}
+	h.Hash, err = c.hashRecords(ctx, max(h.Revision, 0))
 	if err != nil {
 		return h, fmt.Errorf("failed to hash the keys: %w", err)
 	}
@@ -75,8 +65,9 @@ func (s *State) pin() (*State, pebbledb.Snapshot) {
 	defer s.mu.Unlock()
 	snapshot := s.db.NewSnapshot()
 	return &State{
-		db: s.db, live: s.live.copy(), dead: s.dead.copy(), meta: s.meta, counts: new(counts),
-		snapshot: snapshot, disk: s.disk, cache: s.cache, readers: s.readers,
+		db: s.db, layer: s.layer.copy(), frozen: s.frozen, disk: s.disk, meta: s.meta,
+		counts: new(counts), snapshot: snapshot, cache: s.cache, readers: s.readers,
+		indexBytes: s.indexBytes,
 	}, snapshot
 }
 
@@ -90,9 +81,7 @@ func upTo(last int64) pebbledb.Bounds {
 
 // hashRecords hashes the records up to revision last that have survived the compaction, as if they
 // had no attribution and were not compressed. s must be pinned.
-func (s *State) hashRecords(
-	ctx context.Context, retained []Revision, last int64,
-) (sum uint32, err error) {
+func (s *State) hashRecords(ctx context.Context, last int64) (sum uint32, err error) {
 	var head, buffer []byte
 	n, compacted := 0, max(s.meta.compacted, 0)
 	if last < compacted {
@@ -110,21 +99,11 @@ func (s *State) hashRecords(
 		sum = crc32.Update(crc32.Update(sum, castagnoli, head), castagnoli, r.value)
 		return nil
 	}
-	records, err := newRecordReader(s.snapshot.Reader)
-	if err != nil {
-		return 0, err
-	}
-	defer records.Close()
-	for ; len(retained) > 0 && retained[0].Main < compacted; retained = retained[1:] {
-		value, err := records.read(retained[0])
-		if errors.Is(err, errRevisionPruned) {
-			continue // the hash then differs from the other members', which raises the alarm
-		} else if err != nil {
-			return 0, err
-		}
-		r, err := decodeRecord(value, retained[0].Main)
+	var retained revisionSet
+	for from := int64(0); from <= compacted; {
+		retained, from, err = s.retained(ctx, from)
 		if err == nil {
-			err = add(retained[0], r)
+			err = s.eachRetained(retained, add)
 		}
 		if err != nil {
 			return 0, err
@@ -133,62 +112,65 @@ func (s *State) hashRecords(
 	bounds := upTo(last)
 	bounds.Lower = appendRecordKey(nil, Revision{Main: compacted})
 	err = eachRecord(s.snapshot.Reader, bounds, func(rev Revision, r record) error {
-		if rev.Main == compacted && !r.tombstone {
-			if _, found := slices.BinarySearchFunc(retained, rev, Revision.Compare); !found {
-				return nil // its own transaction has replaced it
-			}
+		if rev.Main == compacted && !r.tombstone && !retained.has(rev) {
+			return nil // its own transaction has replaced it
 		}
 		return add(rev, r)
 	})
 	return sum, err
 }
 
-// retained returns the records of the keys that existed at the compaction revision, in order. s
-// must be pinned.
-func (s *State) retained(ctx context.Context) (list []Revision, err error) {
-	if s.meta.compacted <= 0 {
-		return nil, nil
+// retained returns the records of the keys that existed at the compaction revision, as far as their
+// revisions are in [from, end). It lowers end until the set fits into memory. from must be a
+// multiple of tileRevisions, and so is end. s must be pinned.
+func (s *State) retained(ctx context.Context, from int64) (set revisionSet, end int64, err error) {
+	at, maxTiles := s.meta.compacted, int(s.limits().layerBytes/tileBytes)
+	tiles := (max(at, 0)-from)/tileRevisions + 1
+	end = from + tiles*tileRevisions
+	if at <= 0 {
+		return nil, end, nil
 	}
-	list, visited := make([]Revision, 0, s.live.Len()), 0
-	err = s.ascendAt(interval{unbounded: true}, s.meta.compacted, func(e *entry) bool {
-		if rev, exists := e.at(s.meta.compacted); exists {
-			list = append(list, rev)
+	set = make(revisionSet)
+	visited := 0
+	err = s.ascendAt(interval{unbounded: true}, at, false, func(e *entry) bool {
+		if rev, exists := e.at(at); exists && from <= rev.Main && rev.Main < end {
+			set.add(rev)
+		}
+		for len(set) > maxTiles && tiles > 1 {
+			tiles /= 2
+			end = from + tiles*tileRevisions
+			set.deleteFrom(end)
 		}
 		visited++
 		return visited%cancelEvery != 0 || ctx.Err() == nil
 	})
-	slices.SortFunc(list, Revision.Compare)
-	return list, cmp.Or(err, context.Cause(ctx))
+	return set, end, cmp.Or(err, context.Cause(ctx))
 }
 
-// retainedRecords is the equivalent of retained for a partial index. It scans the records backward,
-// and identifies keys by their hash.
-func (s *State) retainedRecords(ctx context.Context) (list []Revision, err error) {
-	it, err := s.snapshot.NewIter(upTo(max(s.meta.compacted, 0)))
+// eachRetained calls visit for the records in a set that precede the compaction revision, in order.
+func (s *State) eachRetained(set revisionSet, visit func(Revision, record) error) error {
+	records, err := newRecordReader(s.snapshot.Reader)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	newer := make(map[uint64]struct{})
-	for ok := it.Last(); ok && ctx.Err() == nil; ok = it.Prev() {
-		rev, err := decodeRecordKey(it.Key())
-		if err != nil {
-			return nil, err
+	defer records.Close()
+	for rev := range set.sorted() {
+		if rev.Main == s.meta.compacted {
+			break
 		}
-		value, err := it.ValueAndErr()
-		if err != nil {
-			return nil, err
+		value, err := records.read(rev)
+		if errors.Is(err, errRevisionPruned) {
+			continue // the hash then differs from the other members', which raises the alarm
+		} else if err != nil {
+			return err
 		}
 		r, err := decodeRecord(value, rev.Main)
+		if err == nil {
+			err = visit(rev, r)
+		}
 		if err != nil {
-			return nil, err
+			return err
 		}
-		key := xxhash.Sum64(r.key)
-		if _, superseded := newer[key]; !superseded && !r.tombstone {
-			list = append(list, rev)
-		}
-		newer[key] = struct{}{}
 	}
-	slices.Reverse(list)
-	return list, context.Cause(ctx)
+	return nil
 }

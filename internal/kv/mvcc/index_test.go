@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"sort"
 	"strings"
@@ -46,7 +47,7 @@ func TestTreeAgainstSlice(t *testing.T) {
 		}
 		most := rng.IntN(30)
 		var got []string
-		(&cursor{live: live, dead: dead}).ascend(iv, func(e *entry) bool {
+		cursorOf(live, dead).ascend(iv, func(e *entry) bool {
 			got = append(got, e.key)
 			return len(got) < most
 		})
@@ -248,14 +249,26 @@ func TestCacheOfReads(t *testing.T) {
 }
 
 func TestMemoryEstimateFollowsTheKeyLength(t *testing.T) {
-	for _, keys := range []int{0, 2, 10_000} {
-		tr := newTree()
-		for i := range keys / 2 {
-			tr.set(&entry{key: fmt.Sprintf("a%09d", i)})
-			tr.set(&entry{key: fmt.Sprintf("b%0489d", i)})
-		}
-		if got, want := tr.memoryBytes(), int64(keys*(indexKeyBytes+250)); got != want {
-			t.Errorf("%d keys: got %d bytes, want %d", keys, got, want)
+	s := openState(t, openDB(t), Options{})
+	write(t, s, func(w *Writer) {
+		w.Put(make([]byte, 10), nil, 0)
+		w.Put(make([]byte, 490), nil, 0)
+	})
+	putAndDelete(t, s, []byte("deleted"))
+	write(t, s, func(w *Writer) { w.BumpRevision(1) })
+	compactTo(t, s, s.Revision())
+	pruneAll(t, s)
+	for _, s := range []*State{s, openState(t, s.db, Options{})} {
+		if got, want := s.IndexBytes(), int64(2*indexKeyBytes+500); got != want {
+			t.Errorf("got %d bytes, want %d", got, want)
 		}
 	}
+}
+
+func cursorOf(trees ...*tree) *cursor {
+	c := &cursor{at: math.MaxInt64}
+	for _, t := range trees {
+		c.addTree(t)
+	}
+	return c
 }

@@ -41,10 +41,7 @@ func (s *State) KeyHistory(q HistoryRequest) (changes []KeyChange, more bool, er
 	if q.Before > 0 {
 		last = q.Before - 1
 	}
-	keys, err := c.cursor(max(last, compacted), true)
-	if err != nil {
-		return nil, false, err
-	}
+	keys := c.cursor(max(last, compacted), true)
 	size := 0
 	for r := range keys.changes(q.Key) {
 		// The last change up to the compaction revision is still readable, unless it is a delete.
@@ -62,7 +59,7 @@ func (s *State) KeyHistory(q HistoryRequest) (changes []KeyChange, more bool, er
 			break
 		}
 	}
-	return changes, more, cmp.Or(keys.close(), err)
+	return changes, more, cmp.Or(keys.failure(), err)
 }
 
 // changes returns the last change of a key in each transaction, from the cursor's revision

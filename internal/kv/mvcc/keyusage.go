@@ -19,9 +19,9 @@ func (e *entry) usage() Usage {
 }
 
 // Usage returns the usage of the keys in a range given in etcd's notation. It visits every key in
-// the range, but does not read from disk.
+// the range, but reads no records.
 func (w *Writer) Usage(key, end []byte) (sum Usage) {
-	w.s.live.ascend(intervalOf(key, end), func(e *entry) bool {
+	w.ascend(key, end, false, func(e *entry) bool {
 		sum = sum.Add(e.usage())
 		return true
 	})

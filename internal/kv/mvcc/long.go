@@ -1,6 +1,8 @@
 package mvcc
 
 import (
+	"context"
+	"math"
 	"slices"
 
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
@@ -13,10 +15,9 @@ func (s *State) BeginLong(batch pebbledb.Batch) *Writer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	next := &State{
-		db: s.db, live: s.live.copy(), dead: s.dead.copy(), meta: s.meta,
-		superseded: s.superseded.copy(),
-		tombstones: s.tombstones.copy(), cache: s.cache, unwritten: make(map[Revision][]byte),
-		unindexed: s.unindexed, counts: s.counts, disk: s.disk, readers: s.readers,
+		db: s.db, layer: s.layer.copy(), frozen: s.frozen, disk: s.disk, meta: s.meta,
+		superseded: s.superseded.copy(), tombstones: s.tombstones.copy(), cache: s.cache,
+		unwritten: make(map[Revision][]byte), counts: s.counts, readers: s.readers,
 	}
 	w := next.writer(batch)
 	w.visible = s
@@ -29,7 +30,7 @@ func (s *State) BeginLong(batch pebbledb.Batch) *Writer {
 func (s *State) publish(next *State) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.live, s.dead, s.meta = next.live, next.dead, next.meta
+	s.layer, s.meta = next.layer, next.meta
 	s.superseded, s.tombstones, s.disk = next.superseded, next.tombstones, next.disk
 	s.publishCountsLocked()
 }
@@ -41,18 +42,24 @@ func (g *garbage) copy() garbage {
 	return c
 }
 
-// Count returns the number of keys in a range given in etcd's notation. It is safe for concurrent
-// use.
-func (s *State) Count(key, end []byte) int {
+// Work estimates the number of keys that a Writer visits to read or delete a range given in etcd's
+// notation, at a revision or at 0 for the latest. It is safe for concurrent use.
+func (s *State) Work(key, end []byte, revision int64) (keys int, err error) {
+	iv := intervalOf(key, end)
 	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.live.count(intervalOf(key, end))
-}
-
-// NeedsDiskIndex reports whether a read at the revision has to search the index on disk. It is safe
-// for concurrent use.
-func (s *State) NeedsDiskIndex(revision int64) bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return revision > 0 && revision < s.disk.horizon
+	keys, layered := s.live.count(iv), s.isLayered()
+	s.mu.RUnlock()
+	switch {
+	case !layered:
+		return keys, nil
+	case iv.single:
+		return 1, nil
+	}
+	c, snapshot := s.pin()
+	defer snapshot.Close()
+	if revision > 0 && revision < c.disk.horizon {
+		return math.MaxInt32, nil // the keys that have been deleted since then are unknown
+	}
+	count, err := c.countAt(context.Background(), iv, c.meta.revision)
+	return int(count), err
 }

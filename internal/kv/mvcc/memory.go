@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"context"
-	"math"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -14,6 +13,8 @@ const (
 	pairBytes = 200
 	// matchBytes is the size of the match struct, of which a read holds one per selected key.
 	matchBytes = 24
+	// storedMatchBytes adds an entry that was created from the disk index, without its key.
+	storedMatchBytes = matchBytes + indexKeyBytes + maxInlineBytes
 )
 
 // ResponseBytes estimates the memory that a response needs for a pair whose key and value total
@@ -33,6 +34,9 @@ func (f match) responseBytes(withoutValue bool) int64 {
 // stops counting above maxBytes. A sorted or filtered request counts all keys of its
 // range, because all of them may be loaded.
 func (s *State) RangeBytes(req *pb.RangeRequest, maxBytes int64) int64 {
+	if len(req.RangeEnd) == 0 && s.UsesDiskIndex() {
+		return s.keyResponseBytes(req)
+	}
 	s.mu.RLock()
 	size, complete := s.rangeBytesLocked(req, maxBytes, shortScan)
 	s.mu.RUnlock()
@@ -45,15 +49,39 @@ func (s *State) RangeBytes(req *pb.RangeRequest, maxBytes int64) int64 {
 	return size
 }
 
-// rangeBytesLocked implements RangeBytes. It gives up after maxEntries entries, unless maxEntries
-// is 0.
+// keyResponseBytes is RangeBytes for one key, without the cost of a snapshot.
+func (s *State) keyResponseBytes(req *pb.RangeRequest) int64 {
+	p, err := s.planKey(req)
+	if err != nil || len(p.matches) == 0 {
+		return 0 // the read itself reports the error
+	}
+	return p.matches[0].responseBytes(p.noValues)
+}
+
+// SmallRangeBytes is like RangeBytes for all current keys of a range, but does a bounded amount of
+// work, and none on disk. ok is false if that does not suffice, or the size exceeds maxBytes.
+func (s *State) SmallRangeBytes(key, end []byte, maxBytes int64) (size int64, ok bool) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	size, ok = s.rangeBytesLocked(&pb.RangeRequest{Key: key, RangeEnd: end}, maxBytes, shortScan)
+	return size, ok && size <= maxBytes
+}
+
+// rangeBytesLocked implements RangeBytes. Unless maxEntries is 0, it gives up after that many
+// entries, or if the index has layers.
 func (s *State) rangeBytesLocked(
 	req *pb.RangeRequest, maxBytes int64, maxEntries int,
 ) (size int64, complete bool) {
 	if req.CountOnly {
 		return 0, true
 	}
+	if maxEntries > 0 && s.isLayered() {
+		return 0, false
+	}
 	at := s.meta.revision
+	if req.Revision > 0 {
+		at = min(at, req.Revision)
+	}
 	limit, withoutValue := fetchLimit(req), needsNoValues(req)
 	seen, taken := 0, 0
 	visit := func(e *entry) bool {
@@ -64,15 +92,8 @@ func (s *State) rangeBytesLocked(
 		seen++
 		return size <= maxBytes && (limit == 0 || taken < limit) && seen != maxEntries
 	}
-	if iv := intervalOf(req.Key, req.RangeEnd); req.Revision > 0 && req.Revision < at {
-		at = req.Revision
-		if maxEntries > 0 && at < s.disk.horizon {
-			return 0, false
-		}
-		_ = s.ascendAt(iv, at, visit) // the read itself reports the error
-	} else {
-		s.live.ascend(iv, visit)
-	}
+	// The read itself reports an error.
+	_ = s.ascendAt(intervalOf(req.Key, req.RangeEnd), at, false, visit)
 	return size, maxEntries == 0 || seen < maxEntries
 }
 
@@ -106,8 +127,11 @@ func (p *plan) chargeLoaded(ctx context.Context, f match, kv *mvccpb.KeyValue) e
 }
 
 // PreviousBytes estimates the memory of the previous values of the keys in a range.
-func (w *Writer) PreviousBytes(key, end []byte) int64 {
-	size, _ := w.s.rangeBytesLocked(&pb.RangeRequest{Key: key, RangeEnd: end}, math.MaxInt64, 0)
+func (w *Writer) PreviousBytes(key, end []byte) (size int64) {
+	w.ascend(key, end, false, func(e *entry) bool {
+		size += match{e, e.revision()}.responseBytes(false)
+		return true
+	})
 	return size
 }
 
@@ -139,7 +163,7 @@ func (s *State) Each(
 // transaction.
 func (w *Writer) Each(req *pb.RangeRequest, visit func(*mvccpb.KeyValue) bool) (err error) {
 	w.s.counts.ranges.Add(1)
-	w.s.live.ascend(intervalOf(req.Key, req.RangeEnd), func(e *entry) bool {
+	w.ascend(req.Key, req.RangeEnd, !req.KeysOnly, func(e *entry) bool {
 		if req.KeysOnly {
 			return visit(e.keyValue(nil))
 		}

@@ -71,7 +71,7 @@ func benchmarkState(b *testing.B, keys, versions int, key func(int) []byte, spil
 	b.Cleanup(func() { must(db.Close()) })
 	batch := db.NewBatch()
 	must(Create(batch), batch.Commit())
-	s, err := Open(db, Options{HistoryIndexBytes: 64 << 10})
+	s, err := Open(db, Options{IndexBytes: 1 << 20})
 	must(err)
 	for version := range versions {
 		w := s.Begin(db.NewBatch())

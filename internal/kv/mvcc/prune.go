@@ -32,10 +32,9 @@ type removal struct {
 	spare    []removedChange // scratch space for merge
 	// ready is true once list is fully sorted and deletion has started.
 	ready bool
-	// If the revisions come from the disk queue, keys has their keys, keyBytes is the approximate
-	// size of that map, and queueEnd is the offset after the last one. keys is nil otherwise.
-	keys     map[Revision]string
-	keyBytes int
+	// fromDisk is set if the revisions come from the disk queue. queueEnd is then the offset after
+	// the last one.
+	fromDisk bool
 	queueEnd int64
 }
 
@@ -151,29 +150,17 @@ func deleteRuns(b pebbledb.Batch, list []removedChange, limit int) (n int, err e
 
 // deleteRemoved deletes the first revisions of s.removal from Pebble, with about limit operations.
 func (s *State) deleteRemoved(limit int) error {
-	if s.unindexed != nil {
-		// A partial index can lack a key's earlier revisions, which deleting its tombstone would
-		// expose. The records are pruned after the state is opened with a full index.
-		s.removal.list = nil
-		return nil
-	}
 	b := s.db.NewBatch()
 	defer b.Close()
-	list, fromDisk := s.removal.list, s.removal.keys != nil
-	if fromDisk { // each revision takes one operation on the disk index
-		list = list[:min(len(list), limit)]
-	}
+	list := s.removal.list
 	if !s.summarized.less(list[0].revision()) {
-		n, err := s.pruneSummaries(b, list, limit, fromDisk)
+		n, err := s.pruneSummaries(b, list, limit, s.removal.fromDisk)
 		if err != nil {
 			return err
 		}
 		list, limit = list[:n], math.MaxInt // pruneSummaries has applied the limit
 	}
 	n, err := deleteRuns(b, list, limit)
-	if err == nil && fromDisk {
-		err = s.removal.deleteFromDiskIndex(b, n)
-	}
 	if err != nil {
 		return err
 	}
@@ -185,23 +172,28 @@ func (s *State) deleteRemoved(limit int) error {
 // the index or, once that phase is done, deletes revisions from Pebble with about limit operations.
 // It reports whether work remains. It blocks the Writer while it changes the index.
 func (s *State) Prune(limit int) (more bool, err error) {
-	s.pruning.Lock()
-	defer s.pruning.Unlock()
-	if more, err = s.prune(limit); err != nil {
+	s.mu.RLock()
+	awaitsSpill := s.isLayered() && s.disk.dequeued == s.disk.freed && s.prunableInMemoryLocked()
+	s.mu.RUnlock()
+	if awaitsSpill {
+		return s.Spill()
+	}
+	if more, err = s.pruneStep(limit); err != nil {
 		return false, fmt.Errorf("failed to delete compacted revisions: %w", err)
 	}
 	return more, nil
 }
 
-func (s *State) prune(limit int) (more bool, err error) {
-	disk, err := s.dropUnusedDiskIndex()
-	if err != nil {
-		return false, err
-	}
+func (s *State) pruneStep(limit int) (more bool, err error) {
+	s.pruning.Lock()
+	defer s.pruning.Unlock()
+	s.mu.RLock()
+	disk, layered := s.disk, s.isLayered()
+	s.mu.RUnlock()
 	r := &s.removal
 	if !r.ready {
 		from := len(r.list)
-		if disk.horizon == 0 {
+		if !layered {
 			more = s.unindex(limit)
 		} else if more, err = s.dequeueFromDisk(disk, limit); err != nil {
 			return false, err
@@ -211,7 +203,8 @@ func (s *State) prune(limit int) (more bool, err error) {
 			return true, nil
 		}
 		if len(r.list) == 0 {
-			return false, nil
+			_, done := s.Pruned()
+			return !done, nil // a layer may have been frozen since Prune looked
 		}
 		if r.finish(); len(r.list) > limit {
 			return true, nil
@@ -223,7 +216,7 @@ func (s *State) prune(limit int) (more bool, err error) {
 	if len(r.list) > 0 {
 		return true, nil
 	}
-	if r.keys != nil {
+	if r.fromDisk {
 		if err := s.trimDiskQueue(disk); err != nil {
 			return false, err
 		}
@@ -240,6 +233,7 @@ func (s *State) prune(limit int) (more bool, err error) {
 func (s *State) unindex(limit int) (more bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	defer s.publishLayerBytesLocked()
 	at := s.meta.compacted
 	before := len(s.removal.list)
 	defer func() { s.counts.pruned.Add(uint64(len(s.removal.list) - before)) }()
@@ -268,15 +262,16 @@ func (s *State) prunableInMemoryLocked() bool {
 }
 
 // compactKey removes from the index all revisions of a key that a compaction at the given revision
-// drops. Further calls for the same key do nothing.
+// drops. Further calls for the same key do nothing. The active layer must be the only one.
 func (s *State) compactKey(key string, at int64) {
 	e, in := s.find(key)
 	switch {
 	case e == nil:
 	case e.dead() && e.main < at: // a tombstone at exactly the compaction revision is kept
 		in.remove(key)
+		s.keyBytes -= int64(len(key))
 	default:
-		if rest := e.olderFrom(at, at); len(rest) < len(e.older()) {
+		if rest := e.olderFrom(at); len(rest) < len(e.older()) {
 			s.setOlder(in, e, append([]olderRevision(nil), rest...))
 		}
 	}

@@ -42,17 +42,14 @@ func writeAtRandom(t *testing.T, s *State, r *rand.Rand, transactions int) {
 func unneeded(t *testing.T, s *State) (records, without int) {
 	t.Helper()
 	all := pebbledb.Bounds{Lower: []byte{recordPrefix}}
-	keys, err := s.cursor(s.meta.compacted, true)
-	if err != nil {
-		t.Fatal(err)
-	}
-	err = eachRecord(s.db.Reader, all, func(rev Revision, r record) error {
+	keys := s.cursor(s.meta.compacted, true)
+	err := eachRecord(s.db.Reader, all, func(rev Revision, r record) error {
 		if records++; !keys.keeps(rev, r) {
 			without++
 		}
 		return nil
 	})
-	if err := errors.Join(err, keys.close()); err != nil {
+	if err := errors.Join(err, keys.failure()); err != nil {
 		t.Fatal(err)
 	}
 	return records, without

@@ -53,14 +53,14 @@ func TestReadAhead(t *testing.T) {
 			memory := responses.NewReservation(1)
 			ctx, cancel := context.WithCancel(budget.NewContext(t.Context(), memory))
 			defer cancel()
-			err = s.Stream(ctx, req, 1000, func(chunk *Result, _ bool) error {
+			err = s.Stream(ctx, req, 1000, func(chunk *Result, last bool) error {
 				for _, kv := range chunk.KVs {
 					if !proto.Equal(kv, want[0]) {
 						return fmt.Errorf("wrong pair for key %s", want[0].Key)
 					}
 					want = want[1:]
 				}
-				if used := responses.Used(); used > windowBytes != c.readsAhead {
+				if used := responses.Used(); used > windowBytes != c.readsAhead && !last {
 					return fmt.Errorf("%d bytes are charged", used)
 				}
 				return nil

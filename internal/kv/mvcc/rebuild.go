@@ -23,6 +23,8 @@ const (
 	// rebuildBytes is the approximate memory that a record with a 32-byte key uses while the index
 	// is built.
 	rebuildBytes = 400
+	// maxCollectedRecords is the most that an index without a disk index can have.
+	maxCollectedRecords = (maxKeyIndexBytes + maxHistoryIndexBytes) / indexRevisionBytes
 )
 
 // loadedRecord is a record that has been read for the index. Its entry becomes the index entry
@@ -87,22 +89,12 @@ func (w *loadProgress) advance(records int) error {
 // does not have to read them again. Until then, it uses as much memory as a second index. It is not
 // safe for concurrent use.
 type Collector struct {
-	// NeededKeys, if set, must contain every key that will be accessed. Most other keys are then
-	// left out of the index. The resulting State supports only the latest revisions of the needed
-	// keys, Keys, HashAt, and a compaction at the latest revision; see Writer.Recount.
-	NeededKeys KeySet
 	// MaxBytes, if positive, limits the memory for building the index. Beyond it, the records are
-	// only counted, and Open reads them again. It must be 0 if NeededKeys is set.
+	// only counted, and Open reads them again.
 	MaxBytes int64
 
 	records, keyBytes int64
-	spilledBytes      int64 // the memory that the disk index saves
-	hasDiskIndex      bool
-
-	list []loadedRecord
-	// These are used only with NeededKeys. kept is the length of list after dropHistory.
-	all  tally
-	kept int
+	list              []loadedRecord
 }
 
 // Add adds a Pebble record. Records must be added in key order. Add rejects the malformed records
@@ -113,15 +105,6 @@ func (g *Collector) Add(key, value []byte) (err error) {
 		err = g.addRevision(key, value)
 	case key[0] == summaryPrefix:
 		err = eachSummarized(key, value, func(Revision, record, []byte) error { return nil })
-	case key[0] == diskQueuePrefix:
-		var item garbageItem
-		if item, err = decodeQueueItem(key, value); !isLong(item.key) {
-			g.spilledBytes += indexKeyBytes + int64(len(item.key))
-		}
-	case key[0] == diskIndexPrefix && len(key) == 1:
-		g.hasDiskIndex = true
-	case key[0] == diskIndexPrefix || key[0] == longKeyPrefix:
-		_, err = decodeDiskEntry(key, value)
 	}
 	return err
 }
@@ -135,70 +118,26 @@ func (g *Collector) addRevision(key, value []byte) error {
 	if err != nil {
 		return err
 	}
-	return g.addRecord(rev, r)
+	g.addRecord(rev, r)
+	return nil
 }
 
-// AddAll adds the revisions of an existing database.
-func (g *Collector) AddAll(db pebbledb.DB) error {
-	return eachHead(db.Reader, 0, math.MaxInt64, g.addRecord)
-}
-
-func (g *Collector) addRecord(rev Revision, r record) error {
+func (g *Collector) addRecord(rev Revision, r record) {
 	g.records++
 	g.keyBytes += int64(len(r.key))
 	if g.overflowed() {
 		g.list = nil
-	} else if g.NeededKeys == nil || g.shouldIndex(rev, r) {
-		if g.NeededKeys != nil && len(g.list) >= 2*g.kept+minThinning {
-			g.dropHistory()
-		}
+	} else {
 		g.list = appendLoaded(g.list, rev, r)
 	}
-	return nil
 }
 
-// minThinning is the number of records that a list gains before superseded ones are dropped.
-const minThinning = 64
+// buildBytes estimates the memory for building an index of the records.
+func (g *Collector) buildBytes() int64 { return g.records*rebuildBytes + g.keyBytes }
 
-// dropHistory keeps only the latest records of existing keys, which is all that a partial index
-// needs. Its memory then depends on the number of keys, not on the length of the history.
-func (g *Collector) dropHistory() {
-	latest := make(map[string]*entry, g.kept)
-	for _, l := range g.list {
-		latest[l.key] = l.entry
-	}
-	g.list = slices.DeleteFunc(g.list, func(l loadedRecord) bool {
-		return l.dead() || latest[l.key] != l.entry
-	})
-	g.kept = len(g.list)
-}
-
-// overflowed reports whether Open has to read the database. A partial index ignores the disk index,
-// which stays valid because nothing is pruned.
+// overflowed reports whether Open has to read the database.
 func (g *Collector) overflowed() bool {
-	return g.hasDiskIndex && g.NeededKeys == nil ||
-		g.MaxBytes > 0 && g.records*rebuildBytes+g.keyBytes > g.MaxBytes
-}
-
-// IndexBytes estimates the memory of the finished index.
-func (g *Collector) IndexBytes() int64 {
-	return max(g.records*indexKeyBytes+g.keyBytes-g.spilledBytes, 0)
-}
-
-// shouldIndex reports whether a record belongs in the index. Once it returns true for a key, it
-// does so for all later records of that key.
-func (g *Collector) shouldIndex(rev Revision, r record) bool {
-	g.all.add(r)
-	if r.lease != 0 { // revoking the lease deletes the key
-		g.NeededKeys.Add(r.key)
-	}
-	if g.NeededKeys.Has(r.key) {
-		return true
-	}
-	if n := len(g.list); n > 0 && g.list[n-1].main == rev.Main {
-		g.list[n-1].sized |= followedBit
-	}
-	return false
+	return g.MaxBytes > 0 && g.buildBytes() > g.MaxBytes || g.records > maxCollectedRecords
 }
 
 // partsFor returns the number of parts (revision ranges loaded in parallel) for the given number of
@@ -216,14 +155,16 @@ func (g *Collector) parts(minPart int) []part {
 	return parts
 }
 
-// readParts reads all records, with one goroutine per part. The parts have about the same number
-// of records. Equal ranges of revisions would not do, because compaction thins out the older ones.
+// readParts reads the records after the horizon, with one goroutine per part. The parts have about
+// the same number of records. Equal ranges of revisions would not do, because compaction thins out
+// the older ones.
 func (s *State) readParts(tables []table, minPart int, progress *loadProgress) ([]part, error) {
 	records := recordsIn(tables)
 	parts := make([]part, partsFor(records, minPart))
 	// Part i has the main revisions in [bounds[i], bounds[i+1]). A transaction must not be split,
 	// because appendLoaded could then not set followedBit.
 	bounds, sizes := make([]int64, len(parts)+1), make([]int, len(parts))
+	bounds[0] = s.disk.horizon + 1
 	assigned := 0
 	for i := range parts {
 		for len(tables) > 0 && assigned < records*(i+1)/len(parts) {
@@ -234,7 +175,7 @@ func (s *State) readParts(tables []table, minPart int, progress *loadProgress) (
 		if len(tables) > 0 && i < len(parts)-1 {
 			var first [recordKeyBytes]byte // the key may be shorter
 			copy(first[:], tables[0].first)
-			bounds[i+1] = int64(binary.BigEndian.Uint64(first[1:]))
+			bounds[i+1] = max(int64(binary.BigEndian.Uint64(first[1:])), bounds[i])
 		}
 	}
 	parallel(len(parts), func(i int) {
@@ -248,9 +189,17 @@ func (s *State) readParts(tables []table, minPart int, progress *loadProgress) (
 	return parts, nil
 }
 
-// build builds the index from parts that are in revision order. It sorts the records by key and
-// bulk-loads the trees, which is faster than inserting each one. leased is Options.Leased.
-func (s *State) build(parts []part, leased func(key string, lease int64)) {
+// builtLayer is the result of buildLayer.
+type builtLayer struct {
+	layer
+	superseded, tombstones []garbageItem // input for garbage.addAll
+	// firstChanges holds the first change of each key, in key order, if those were requested.
+	firstChanges []*entry
+}
+
+// buildLayer builds a layer from parts that are in revision order. It sorts the records by key and
+// bulk-loads the trees, which is faster than inserting each one.
+func buildLayer(parts []part, withFirstChanges bool) builtLayer {
 	prefix := dominantPrefix(parts)
 	parallel(len(parts), func(i int) { parts[i].sort(prefix) })
 	records := 0
@@ -266,25 +215,23 @@ func (s *State) build(parts []part, leased func(key string, lease int64)) {
 		for _, list := range lists {
 			size += len(list)
 		}
-		merged[i], rest = merger{lists: lists, live: rest[:0:size]}, rest[size:]
+		merged[i] = merger{lists: lists, live: rest[:0:size], withFirstChanges: withFirstChanges}
+		rest = rest[size:]
 	}
 	parallel(len(merged), func(i int) { merged[i].run() })
-	all := merger{live: buf[:0]}
+	built := builtLayer{layer: newLayer()}
+	live, dead := buf[:0], []loadedRecord(nil)
 	for _, m := range merged {
-		all.live, all.dead = append(all.live, m.live...), append(all.dead, m.dead...)
-		all.superseded, all.tombstones = append(all.superseded, m.superseded...),
-			append(all.tombstones, m.tombstones...)
+		live, dead = append(live, m.live...), append(dead, m.dead...)
+		built.superseded = append(built.superseded, m.superseded...)
+		built.tombstones = append(built.tombstones, m.tombstones...)
+		built.firstChanges = append(built.firstChanges, m.firstChanges...)
+		built.keyBytes += m.keyBytes
+		built.currentBytes += m.currentBytes
 	}
-	s.live.load(all.live, prefix)
-	s.dead.load(all.dead, prefix)
-	for _, l := range all.live {
-		if !l.plain && l.lease() != 0 && leased != nil {
-			leased(l.key, l.lease())
-		}
-	}
-	s.superseded.addAll(all.superseded)
-	s.tombstones.addAll(all.tombstones)
-	s.markCompacted()
+	built.live.load(live, prefix)
+	built.dead.load(dead, prefix)
+	return built
 }
 
 // parallel calls f(0) through f(n-1) concurrently and waits for them.
@@ -404,6 +351,20 @@ type merger struct {
 	live, dead             []loadedRecord
 	superseded, tombstones []garbageItem // input for garbage.addAll
 	revs                   []loadedRecord
+	keyBytes, currentBytes int64 // as in layer
+	withFirstChanges       bool
+	firstChanges           []*entry
+}
+
+// count adds a key with its first and its latest change to the totals.
+func (m *merger) count(first, latest *entry) {
+	m.keyBytes += int64(len(latest.key))
+	if !latest.dead() {
+		m.currentBytes += latest.sizeBytes()
+	}
+	if m.withFirstChanges {
+		m.firstChanges = append(m.firstChanges, first)
+	}
 }
 
 func (m *merger) run() {
@@ -417,6 +378,7 @@ func (m *merger) run() {
 		if next := list[0]; unique && next.plain && (len(list) == 1 ||
 			list[1].compareKey(next) != 0) {
 			m.live, m.lists[first] = append(m.live, next), list[1:]
+			m.count(next.entry, next.entry)
 			continue
 		}
 		key := list[0]
@@ -457,6 +419,7 @@ func (m *merger) first() (first int, unique bool) {
 // join builds the index entry for the revisions in m.revs, of which newest is the last.
 func (m *merger) join(newest loadedRecord) {
 	e := newest.entry
+	m.count(m.revs[0].entry, e)
 	// Reallocate the entry. The original is surrounded by entries that become garbage, and would
 	// keep their memory from being reused.
 	if len(m.revs) > 1 {
@@ -494,17 +457,18 @@ type table struct {
 	keyBytes  int64  // likewise, of the Pebble keys
 }
 
-// revisionTables returns the SSTables of db that hold revisions, ordered by their first key.
-func revisionTables(db pebbledb.DB) ([]table, error) { return tablesOf(db, recordPrefix) }
-
-func tablesOf(db pebbledb.DB, prefix byte) (tables []table, err error) {
-	all, err := db.Tables(pebbledb.Bounds{Lower: []byte{prefix}, Upper: []byte{prefix + 1}})
+// revisionTables returns the SSTables of db that hold revisions from first onward, ordered by their
+// first key.
+func revisionTables(db pebbledb.DB, first int64) (tables []table, err error) {
+	all, err := db.Tables(pebbledb.Bounds{
+		Lower: appendRecordKey(nil, Revision{Main: first}), Upper: []byte{recordPrefix + 1},
+	})
 	if err != nil {
 		return nil, err
 	}
 	for _, t := range all {
-		first := max(string(t.First), string(prefix))
-		tables = append(tables, table{[]byte(first), t.Records, t.ValueBytes, t.KeyBytes})
+		lowest := max(string(t.First), string(recordPrefix))
+		tables = append(tables, table{[]byte(lowest), t.Records, t.ValueBytes, t.KeyBytes})
 	}
 	slices.SortFunc(tables, func(a, b table) int { return bytes.Compare(a.first, b.first) })
 	return tables, nil

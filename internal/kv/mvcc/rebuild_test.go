@@ -13,7 +13,7 @@ import (
 // dump returns the complete index of a State.
 func dump(s *State) []string {
 	var out []string
-	(&cursor{live: s.live, dead: s.dead}).ascend(interval{unbounded: true}, func(e *entry) bool {
+	cursorOf(s.live, s.dead).ascend(interval{unbounded: true}, func(e *entry) bool {
 		sized := e.sized
 		if e.dead() {
 			sized = deadBit // a tombstone's followedBit is maintained only in the garbage queue
@@ -85,11 +85,11 @@ func TestBuildInParts(t *testing.T) {
 		return true
 	})
 	check := func(how string, parts []part) {
-		again := &State{db: db, live: newTree(), dead: newTree(), meta: s.meta}
+		again := buildFrom(t, s, parts)
 		var leased []string
-		again.build(parts, func(key string, lease int64) {
+		must(t, again.eachLeased(func(key string, lease int64) {
 			leased = append(leased, fmt.Sprint(key, lease))
-		})
+		}))
 		if !slices.Equal(leased, wantLeased) || len(leased) < 10 {
 			t.Errorf("%s: %d keys with leases, want %d", how, len(leased), len(wantLeased))
 		}
@@ -97,22 +97,7 @@ func TestBuildInParts(t *testing.T) {
 			t.Errorf("%s: %d keys, want %d", how, len(got), len(want))
 		}
 	}
-	for _, batch := range []int64{0, 1, 3, 100} { // the small ones split transactions
-		var leased []string
-		small := openState(t, db, Options{
-			BuildBytes: 1 + batch*batchedBytes*loadBatchShare,
-			Leased:     func(key string, id int64) { leased = append(leased, fmt.Sprint(key, id)) },
-			OnIndexBuild: func(int) func() {
-				t.Error("the index is built by the fast method, without the memory for it")
-				return func() {}
-			},
-		})
-		small.superseded, small.tombstones = sorted(small.superseded), sorted(small.tombstones)
-		if !slices.Equal(dump(small), want) || !slices.Equal(leased, wantLeased) {
-			t.Errorf("the index that was built in batches of %d differs", batch)
-		}
-	}
-	tables, err := revisionTables(db)
+	tables, err := revisionTables(db, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -142,6 +127,13 @@ func TestPartsAreBalanced(t *testing.T) {
 	if err != nil || len(parts[0].list) != 50 || len(parts[1].list) != 50 {
 		t.Errorf("got %d parts (%v), want two of 50 records", len(parts), err)
 	}
+}
+
+// buildFrom returns a State like s whose index is built from the parts.
+func buildFrom(t *testing.T, s *State, parts []part) *State {
+	again := &State{db: s.db, meta: s.meta}
+	must(t, (&loader{State: again}).build(parts))
+	return again
 }
 
 // collect adds all records of db to a Collector.

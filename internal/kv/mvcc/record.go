@@ -9,6 +9,8 @@ import (
 
 	"github.com/klauspost/compress/s2"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/kvorum/kvorum/internal/kv/keyrun"
 )
 
 // ErrMalformed is wrapped by errors for records that this package could not have written.
@@ -35,9 +37,7 @@ func (r Revision) less(o Revision) bool {
 
 // recordPrefix is the first byte of the Pebble key of a revision. The key layout is:
 //
-//	'g' | offset, 8 bytes                 the disk queue; see diskqueue.go
-//	'h' | key | revision                  the disk index; see diskindex.go
-//	'i' | main, 8 bytes | sub, 4 bytes    the disk index, for long keys
+//	'j' | ...                             the disk index; see diskindex.go
 //	'k' | main, 8 bytes | sub, 4 bytes    a summary of revisions; see summary.go
 //	'm' | name                            metadata of this package or the caller
 //	'r' | main, 8 bytes | sub, 4 bytes    one revision of one key; big-endian
@@ -54,10 +54,12 @@ const tableRevisions = 1 << 17
 // none. The bounds separate the metadata, which every write changes, from the revisions, which only
 // grow. SSTables of revisions therefore never overlap and are written only once. When compacted
 // revisions are pruned, only the tables that contained them are rewritten. The same applies to
-// summaries and the disk queue.
+// summaries, the disk queue and each run.
 func TableEnd(key []byte) []byte {
 	switch {
-	case len(key) > 0 && diskQueuePrefix <= key[0] && key[0] <= summaryPrefix:
+	case len(key) > 0 && key[0] == diskIndexPrefix:
+		return diskIndexTableEnd(key)
+	case len(key) > 0 && oldIndexPrefix <= key[0] && key[0] <= summaryPrefix:
 		return []byte{key[0] + 1}
 	case len(key) == 0 || key[0] < recordPrefix:
 		return []byte{recordPrefix}
@@ -66,6 +68,18 @@ func TableEnd(key []byte) []byte {
 	}
 	main := binary.BigEndian.Uint64(key[1:])
 	return appendRecordKey(nil, Revision{Main: int64((main/tableRevisions + 1) * tableRevisions)})
+}
+
+func diskIndexTableEnd(key []byte) []byte {
+	switch {
+	case len(key) < 2 || key[1] < diskQueueKind:
+		return []byte{diskIndexPrefix, diskQueueKind}
+	case key[1] < keyrun.FirstSlot:
+		return []byte{diskIndexPrefix, keyrun.FirstSlot}
+	case key[1] < 0xff:
+		return []byte{diskIndexPrefix, key[1] + 1}
+	}
+	return []byte{diskIndexPrefix + 1}
 }
 
 // TableEndAround is like TableEnd, but also ends a table after the compaction revision. Pruning
@@ -90,7 +104,18 @@ func RecordsUpTo(revision int64) (from, to []byte) {
 
 // DerivedRecords returns the range of Pebble keys that holds the disk index and the summaries.
 func DerivedRecords() (from, to []byte) {
-	return []byte{diskQueuePrefix}, []byte{summaryPrefix + 1}
+	return []byte{oldIndexPrefix}, []byte{summaryPrefix + 1}
+}
+
+// DiskIndexRecords returns the range of Pebble keys that holds the disk index, including that of
+// older releases. They belong to one member, and must not be copied to another database.
+func DiskIndexRecords() (from, to []byte) {
+	return []byte{oldIndexPrefix}, []byte{diskIndexPrefix + 1}
+}
+
+// IsDiskIndex reports whether a Pebble key is among DiskIndexRecords.
+func IsDiskIndex(key []byte) bool {
+	return len(key) > 0 && oldIndexPrefix <= key[0] && key[0] <= diskIndexPrefix
 }
 
 const recordKeyBytes = 13

@@ -152,6 +152,7 @@ func TestTableEnd(t *testing.T) {
 		{key(tableRevisions-1, 7), key(tableRevisions, 0)},
 		{key(tableRevisions, 0), key(2*tableRevisions, 0)},
 		{"rx", ""}, {"s", ""},
+		{"j", "jq"}, {"jh", "jq"}, {"jq1", "j\xc0"}, {"j\xc01", "j\xc1"}, {"j\xff1", "k"},
 	} {
 		if got := TableEnd([]byte(c.from)); string(got) != c.want {
 			t.Errorf("from %q: %q, want %q", c.from, got, c.want)

@@ -25,11 +25,6 @@ func (g Gap) Touches(prefix byte) bool {
 // IsRecord reports whether a Pebble key is that of a revision. Such a key is written only once.
 func IsRecord(key []byte) bool { return len(key) > 0 && key[0] == recordPrefix }
 
-// IsDiskIndex reports whether a Pebble key belongs to the disk index or its queue.
-func IsDiskIndex(key []byte) bool {
-	return len(key) > 0 && diskQueuePrefix <= key[0] && key[0] <= longKeyPrefix
-}
-
 // IsLogicalSize reports whether a Pebble key is that of the logical size, which Salvage reduces.
 func IsLogicalSize(key []byte) bool { return string(key) == metaBytes }
 
@@ -68,7 +63,7 @@ func Salvage(db pebbledb.DB, gaps []Gap, filler []byte) (result Salvaged, err er
 	if err != nil {
 		return result, err
 	}
-	w := spillWriter{batch: db.NewBatch(), stepBytes: salvageBatchBytes}
+	w := salvageWriter{batch: db.NewBatch()}
 	defer w.batch.Close()
 	m.bytes = 0
 	err = eachRecord(db.Reader, upTo(m.revision), func(rev Revision, r record) error {
@@ -109,4 +104,24 @@ func lastUnknown(gaps []Gap, summarized Revision) (last int64) {
 		}
 	}
 	return last
+}
+
+// salvageWriter writes in batches of salvageBatchBytes. After an error, it writes nothing.
+type salvageWriter struct {
+	batch pebbledb.Batch
+	err   error
+}
+
+func (w *salvageWriter) set(key, value []byte) {
+	if w.err == nil {
+		w.err = w.batch.Set(key, value)
+	}
+	w.commitIfFull()
+}
+
+func (w *salvageWriter) commitIfFull() {
+	if w.err == nil && w.batch.Len() > salvageBatchBytes {
+		w.err = w.batch.Commit()
+		w.batch.Reset()
+	}
 }

@@ -1,209 +1,261 @@
 package mvcc
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"iter"
-	"math/bits"
+	"slices"
 
+	"github.com/kvorum/kvorum/internal/kv/keyrun"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
+// Spill moves the index to disk as an LSM tree does. It freezes a full layer, writes it as a run,
+// and merges runs of similar size. Readers switch to a new run once it is complete, so they never
+// depend on the progress of that work.
+
 const (
-	// The index of the history may take minHistoryIndexBytes, or revisionsPerKey revisions for each
-	// key if that is more. Open reads that part of the history, so this also limits its duration.
-	minHistoryIndexBytes = 256 << 20
-	revisionsPerKey      = 2
-	// spillStepBytes is the approximate memory of the revisions that one call of Spill indexes, and
-	// the size of its batches. A call indexes whole transactions, which may take many batches.
-	spillStepBytes = 512 << 10
-	// forgetStep is the number of revisions that Spill removes from memory while it blocks writes.
-	forgetStep = 128
+	// Beyond manyRuns, merging no longer pauses. Beyond tooManyRuns, it also slows down the writes.
+	manyRuns    = 20
+	tooManyRuns = 32
+	// keepUpFactor is the work that KeepUp does, as a multiple of Writer.WrittenBytes. It is more
+	// than writing and merging those changes takes.
+	keepUpFactor = 2
+	// spillPruneStep is the size of the pruning steps that Spill takes.
+	spillPruneStep = 1024
 )
 
-// historyMemoryLocked estimates the memory that the index of the history takes, and its limit.
-func (s *State) historyMemoryLocked() (usedBytes, limitBytes int64) {
-	deletedKeys := s.tombstones.total - s.tombstones.dequeued
-	usedBytes = int64(s.superseded.len()+s.tombstones.len())*indexRevisionBytes + deletedKeys
-	limitBytes = max(minHistoryIndexBytes, int64(s.live.Len())*revisionsPerKey*indexRevisionBytes)
-	return usedBytes, min(limitBytes, cmp.Or(s.historyIndexBytes, limitBytes))
+// spillWork is the unfinished work on the disk index. State.spilling guards it.
+type spillWork struct {
+	frozen *layerJob
+	// merges is a stack. Each merge has newer runs than the one before it, and interrupts that one.
+	merges    []*mergeJob
+	lastRunID uint64
+	// err is the first error. A job cannot resume after it.
+	err error
 }
 
-// SpillDue reports whether Spill has work, and whether that work is falling behind the writes. It
-// is safe for concurrent use.
+// spillStep is a kind of step that Spill takes.
+type spillStep int
+
+const (
+	noStep spillStep = iota
+	pruneFirst
+	freezeLayer
+	writeFrozen
+	mergeRuns
+)
+
+// nextStepLocked returns the most urgent step. purge is as in nextMergeLocked.
+func (s *State) nextStepLocked(purge bool) spillStep {
+	full := s.fillLocked() > 1
+	switch {
+	case s.aborted: // memory is ahead of the database
+		return noStep
+	case s.frozen != nil:
+		return writeFrozen
+	case full && !s.isLayered() && (s.removing || s.prunableInMemoryLocked()):
+		// Pruning may make the index fit again. Also, the revisions that it is removing are in no
+		// queue, so with a disk index a restart would not find them.
+		return pruneFirst
+	case full:
+		return freezeLayer
+	case s.isLayered() && s.prunableInMemoryLocked(): // no record after the horizon is pruned
+		return freezeLayer
+	case s.mergingRuns > 0:
+		return mergeRuns
+	}
+	if _, due := s.nextMergeLocked(purge); due {
+		return mergeRuns
+	}
+	return noStep
+}
+
+// SpillDue reports whether Spill has work, and whether that work should not pause. It is safe for
+// concurrent use.
 func (s *State) SpillDue() (due, urgent bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	// Prune deletes the items of the in-memory queues only while there is no disk index.
-	if s.unindexed != nil || s.disk.horizon == 0 && (s.removing || s.prunableLocked()) {
-		return false, false
-	}
-	// Spilling continues well below the limit, because every flush with a part of the disk index
-	// makes Pebble rewrite more of that index.
-	used, limit := s.historyMemoryLocked()
-	return used > limit || s.spilling && used > limit/2, used > limit
+	step := s.nextStepLocked(false)
+	return step != noStep, step != noStep && (step != mergeRuns || len(s.disk.runs) > manyRuns)
 }
 
-// Spill moves the oldest part of the in-memory index of the history to disk if that is due, and
-// reports whether it did. Memory then holds what a compaction at the new horizon would leave. Spill
-// blocks Prune and BeginLong, and the Writer only briefly.
-func (s *State) Spill() (spilled bool, err error) {
-	s.pruning.Lock()
-	defer s.pruning.Unlock()
-	if due, _ := s.SpillDue(); !due {
+// Spill takes one step of the work on the disk index, and reports whether there was any. It is safe
+// for concurrent use, and blocks a Writer only briefly.
+func (s *State) Spill() (worked bool, err error) { return s.spill(false) }
+
+// Purge is like Spill, but also rewrites the runs if they list revisions that a compaction at the
+// given revision has dropped. It does nothing once they do not. Pruning must have finished.
+func (s *State) Purge(compacted int64) (worked bool, err error) {
+	s.mu.RLock()
+	purged := s.purgedAt >= compacted || s.disk.merged == s.disk.freed
+	s.mu.RUnlock()
+	if purged {
 		return false, nil
 	}
-	last, err := Newest(s.db.Reader) // after Writer.Abort, memory is ahead of the database
-	if err != nil {
-		return false, err
-	}
-	return true, s.spill(last)
+	return s.spill(true)
 }
 
-// spill advances the horizon by one step, at most to the revision last.
-func (s *State) spill(last int64) error {
+func (s *State) spill(purge bool) (worked bool, err error) {
+	s.spilling.Lock()
+	defer s.spilling.Unlock()
+	if s.work.err != nil {
+		return false, s.work.err
+	}
 	s.mu.RLock()
-	d := s.disk
-	_, limit := s.historyMemoryLocked()
+	step := s.nextStepLocked(purge)
 	s.mu.RUnlock()
-	w := spillWriter{batch: s.db.NewBatch(), stepBytes: min(spillStepBytes, limit/2)}
-	defer w.batch.Close()
-	if !s.spilledBefore {
-		w.deleteUnfinished(d)
+	switch step {
+	case pruneFirst:
+		_, err = s.pruneStep(spillPruneStep)
+	case freezeLayer:
+		s.freezeIfDue()
+	case writeFrozen:
+		err = s.writeFrozen()
+	case mergeRuns:
+		err = s.mergeRuns(purge)
 	}
-	d.horizon = w.addRecords(s.db.Reader, d.horizon+1, last)
-	items := s.garbageUpTo(d.horizon)
-	for item := range items {
-		d.total += item.sizeBytes()
-		w.set(appendQueueKey(w.key[:0], d.total), appendQueueValue(w.value[:0], item))
+	if err != nil {
+		s.work.err = fmt.Errorf("failed to write the disk index: %w", err)
 	}
-	if err := w.finish(d); err != nil {
-		return fmt.Errorf("failed to write the disk index: %w", err)
-	}
-	s.spilledBefore = true
-	s.advanceHorizon(d)
-	keys := make([]string, 0, forgetStep)
-	for item := range items {
-		if keys = append(keys, item.key); len(keys) == forgetStep {
-			s.forget(keys, d.horizon)
-			keys = keys[:0]
-		}
-	}
-	s.forget(keys, d.horizon)
-	return nil
+	return step != noStep, s.work.err
 }
 
-// garbageUpTo merges the items of both queues that belong to the changes up to the horizon. The
-// sequence stays valid while s.pruning is held.
-func (s *State) garbageUpTo(horizon int64) iter.Seq[garbageItem] {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	superseded, tombstones := s.superseded.copy(), s.tombstones.copy()
-	return func(yield func(garbageItem) bool) {
-		for i, j := 0, 0; ; {
-			item, ok := superseded.peek(i, horizon)
-			if t, found := tombstones.peek(j, horizon+1); found && (!ok || t.at < item.at) {
-				item, ok = t, true
-				j++
-			} else {
-				i++
-			}
-			if !ok || !yield(item) {
-				return
-			}
+// KeepUp makes the caller share the work of Spill if that falls behind the writes. The share is
+// proportional to what has been written, so writes slow down evenly. The goroutine that writes must
+// call it between two Writers; that bounds the memory of the index.
+func (s *State) KeepUp() error {
+	for {
+		s.mu.RLock()
+		fill, runs, frozen := s.fillLocked(), len(s.disk.runs), s.frozen != nil
+		s.mu.RUnlock()
+		// Freezing takes no time, but a full layer leaves no space for the next one.
+		mustSpill := frozen && fill > 1 || fill > 1.25
+		isBehind := frozen && fill > 0.5 || runs > tooManyRuns
+		stepBytes := int64(s.limits().stepBytes)
+		switch {
+		case !mustSpill && !isBehind:
+			s.owedBytes = 0
+			return nil
+		case !mustSpill && s.owedBytes < stepBytes:
+			return nil
+		}
+		s.owedBytes = max(s.owedBytes-stepBytes, 0)
+		if worked, err := s.Spill(); !worked || err != nil {
+			return err
 		}
 	}
 }
 
-// spillWriter writes one step. Its records take effect with the header, which is written last.
-type spillWriter struct {
-	batch      pebbledb.Batch
-	stepBytes  int64
-	key, value []byte // buffers
-	err        error  // the first error, after which nothing is written
-}
-
-func (w *spillWriter) set(key, value []byte) {
-	if w.key, w.value = key, value; w.err == nil {
-		w.err = w.batch.Set(key, value)
-	}
-	w.commitIfFull()
-}
-
-func (w *spillWriter) commitIfFull() {
-	if w.err == nil && int64(w.batch.Len()) > w.stepBytes {
-		w.err = w.batch.Commit()
-		w.batch.Reset()
+// freezeIfDue repeats the decision to freeze while it excludes both kinds of Writer, and Prune.
+func (s *State) freezeIfDue() {
+	s.pruning.Lock()
+	defer s.pruning.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.nextStepLocked(false) == freezeLayer {
+		s.freezeLocked(s.meta.revision)
 	}
 }
 
-func (w *spillWriter) finish(d diskIndex) error {
-	if err := cmp.Or(w.err, d.write(w.batch)); err != nil {
+// freezeLocked replaces the active layer, whose last revision is horizon, with an empty one.
+func (s *State) freezeLocked(horizon int64) {
+	s.frozen = &frozenLayer{
+		layer: s.layer, horizon: horizon, garbage: s.superseded.len() + s.tombstones.len(),
+	}
+	s.layer = newLayer()
+	s.publishIndexLocked()
+	source := newLayerSource(&s.frozen.layer, s.db.Reader, s.limits().layerBytes/2)
+	s.work.frozen = &layerJob{
+		items: garbageMerger{superseded: s.superseded.copy(), tombstones: s.tombstones.copy()},
+		total: s.disk.total, run: s.newRunWriterLocked(source),
+	}
+}
+
+func (s *State) newRunWriterLocked(source keyrun.Source) *keyrun.Writer {
+	s.work.lastRunID++
+	return keyrun.NewWriter(s.work.lastRunID, source, s.meta.compacted, s.limits().pageBytes)
+}
+
+// layerJob writes the garbage items of the frozen layer, and then its run.
+type layerJob struct {
+	items garbageMerger
+	total int64 // the offset in the disk queue after the items written so far
+	run   *keyrun.Writer
+}
+
+// step adds about maxBytes to the batch. It returns the run once that is complete.
+func (j *layerJob) step(b pebbledb.Batch, maxBytes int) (*keyrun.Run, error) {
+	var key, value []byte
+	for b.Len() < maxBytes || b.Count() == 0 {
+		item, ok := j.items.next()
+		if !ok {
+			return j.run.Step(b, maxBytes)
+		}
+		j.total += item.sizeBytes()
+		key, value = appendQueueKey(key[:0], j.total), appendQueueValue(value[:0], item)
+		if err := b.Set(key, value); err != nil {
+			return nil, err
+		}
+	}
+	return nil, nil
+}
+
+// writeStep commits what one step of a job writes.
+func (s *State) writeStep(
+	step func(b pebbledb.Batch, maxBytes int) (*keyrun.Run, error),
+) (*keyrun.Run, error) {
+	stepBytes := s.limits().stepBytes
+	b := s.db.NewBatchWithSize(2*stepBytes, 2*stepBytes)
+	defer b.Close()
+	run, err := step(b, stepBytes)
+	if err != nil {
+		return nil, indexError(err)
+	}
+	return run, b.Commit()
+}
+
+func (s *State) writeFrozen() error {
+	job := s.work.frozen
+	run, err := s.writeStep(job.step)
+	if run == nil || err != nil {
 		return err
 	}
-	return w.batch.Commit()
-}
-
-// deleteUnfinished deletes the remains of a step that a crash or a snapshot interrupted. Those in
-// an existing index can stay: no record after its horizon is pruned, so they will be overwritten.
-func (w *spillWriter) deleteUnfinished(d diskIndex) {
-	end := []byte{diskQueuePrefix + 1}
-	if d.horizon == 0 {
-		end = []byte{longKeyPrefix + 1}
-	}
-	w.err = w.batch.DeleteRange(appendQueueKey(nil, d.total+1), end)
-}
-
-// errStepFull ends a scan that has done enough work.
-var errStepFull = errors.New("the step is full")
-
-// addRecords indexes the records of the revisions from first to horizon, which is at most last.
-func (w *spillWriter) addRecords(from pebbledb.Reader, first, last int64) (horizon int64) {
-	left := w.stepBytes
-	err := eachEntry(from, first, last+1, func(e *entry) error {
-		w.set(appendDiskKey(w.key[:0], e.key, e.revision()), appendDiskValue(w.value[:0], e))
-		if left -= indexRevisionBytes + int64(len(e.key)); left < 0 && e.sized&followedBit == 0 {
-			last = e.main
-			return errStepFull
-		}
-		return w.err
+	s.work.frozen = nil
+	return s.switchRuns(func(d *diskIndex) {
+		d.horizon = s.frozen.horizon
+		d.runs = append(slices.Clip(d.runs), run)
+		d.currentBytes += s.frozen.currentBytes
+		// The disk queue takes over the items. A compaction may have freed some since the freeze.
+		uncompacted := d.total - d.freed +
+			s.superseded.discard(d.horizon) + s.tombstones.discard(d.horizon+1)
+		d.total, d.freed = job.total, job.total-uncompacted
+		s.frozen = nil
 	})
-	if !errors.Is(err, errStepFull) {
-		w.err = cmp.Or(w.err, err)
-	}
-	return last
 }
 
-// advanceHorizon makes d the current disk index, and discards the items that it took over.
-func (s *State) advanceHorizon(d diskIndex) {
+// switchRuns applies a change to s.disk while s.mu is held. It then writes the header, and deletes
+// the runs that are no longer listed. A pinned State can still read them from its snapshot.
+func (s *State) switchRuns(change func(*diskIndex)) error {
+	s.pruning.Lock() // Prune must not use the queue before the header has it
+	defer s.pruning.Unlock()
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	// A compaction may have been applied since d was copied.
-	uncompacted := s.disk.total - s.disk.freed +
-		s.superseded.discard(d.horizon) + s.tombstones.discard(d.horizon+1)
-	d.freed = d.total - uncompacted
-	used, limit := s.historyMemoryLocked()
-	s.disk, s.spilling = d, used > limit/2
-}
+	before := s.disk.runs
+	change(&s.disk)
+	s.publishIndexLocked()
+	d := s.disk
+	s.mu.Unlock()
+	keepSections(d.runs, s.limits().sectionBytes)
 
-// forget removes from memory the revisions of keys that reads from the horizon onward do not need.
-func (s *State) forget(keys []string, horizon int64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, key := range keys {
-		e, in := s.find(key)
-		if e == nil || isLong(key) {
-			continue
-		}
-		switch rest := e.olderFrom(horizon, horizon+1); {
-		case e.dead() && e.main <= horizon:
-			in.remove(key)
-		case bits.Len(uint(len(rest))) < bits.Len(uint(len(e.older()))):
-			// Copying frees the array. Doing that in every step would take quadratic time.
-			s.setOlder(in, e, append([]olderRevision(nil), rest...))
-		case len(rest) < len(e.older()):
-			s.setOlder(in, e, rest)
+	b := s.db.NewBatch()
+	defer b.Close()
+	err := d.write(b)
+	for _, r := range before {
+		if !slices.Contains(d.runs, r) {
+			err = errors.Join(err, keyrun.Delete(b, r.ID))
 		}
 	}
+	if err != nil {
+		return err
+	}
+	return b.Commit()
 }

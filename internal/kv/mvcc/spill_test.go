@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
@@ -26,45 +27,53 @@ func spillAll(t *testing.T, s *State) {
 	}
 }
 
-// awkwardKey returns one of 84 keys that are prefixes of each other and need escaping.
-// Five are long.
+// awkwardKey returns one of 84 keys that are prefixes of each other and have extreme bytes.
+// Five are longer than a page.
 func awkwardKey(r *rand.Rand) []byte {
 	var key []byte
 	for range 1 + r.IntN(3) {
 		key = append(key, "\x00/a\xff"[r.IntN(4)])
 	}
 	if bytes.HasPrefix(key, []byte("a/")) {
-		key = append(key, bytes.Repeat([]byte("z"), maxDiskKeyBytes)...)
+		key = append(key, bytes.Repeat([]byte("z"), 1000)...)
 	}
 	return key
 }
 
+// randomValue returns a value that the disk index usually repeats.
+func randomValue(r *rand.Rand) []byte {
+	return bytes.Repeat([]byte{byte('a' + r.IntN(26))}, r.IntN(9)+r.IntN(5)/4*maxInlineBytes)
+}
+
 // mutate applies writes and compactions that depend only on the seed and the content of s.
-func mutate(t *testing.T, s *State, seed uint64) {
+func mutate(t *testing.T, s *State, seed uint64) (seen []string) {
 	r := rand.New(rand.NewPCG(seed, 2))
+	see := func(results ...any) { seen = append(seen, fmt.Sprintf("%+v", results)) }
 	write(t, s, func(w *Writer) {
+		w.LeaseChanged = func(key string, old, new int64) { see(key, old, new) }
+		w.UsageChanged = func(key string, change Usage) { see(key, change) }
 		for range r.IntN(40) {
-			var err error
+			key := awkwardKey(r)
+			see(w.Get(key))
+			see(w.Exists(key), w.Lease(key), w.Usage(key, awkwardKey(r)))
 			switch n := r.IntN(100); {
 			case n == 0:
 				w.NextTxn()
 				from := w.s.meta.compacted
 				_ = w.Compact(from + r.Int64N(w.Revision()-from+1)) // may be compacted already
 			case n < 3:
-				_, _, err = w.DeleteRange(awkwardKey(r), awkwardKey(r), false)
+				see(w.DeleteRange(key, awkwardKey(r), true))
 			case n < 30:
-				_, _, err = w.DeleteRange(awkwardKey(r), nil, false)
+				see(w.DeleteRange(key, nil, n%2 == 0))
 			default:
-				w.Put(awkwardKey(r), make([]byte, r.IntN(9)), r.Int64N(2))
-			}
-			if err != nil {
-				t.Fatal(err)
+				w.Put(key, randomValue(r), r.Int64N(2))
 			}
 			if r.IntN(3) > 0 {
 				w.NextTxn()
 			}
 		}
 	})
+	return seen
 }
 
 // observe returns the results of every kind of read at a revision.
@@ -75,7 +84,7 @@ func observe(t *testing.T, s *State, at int64, seed uint64) (out []string) {
 		if add(err); err == nil {
 			add(res.Count, res.More)
 			for _, kv := range res.KVs {
-				add(string(kv.Key), len(kv.Value))
+				add(string(kv.Key), string(kv.Value))
 				add(kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease)
 			}
 		}
@@ -84,9 +93,17 @@ func observe(t *testing.T, s *State, at int64, seed uint64) (out []string) {
 		req := &pb.RangeRequest{Key: awkwardKey(r), RangeEnd: end, Revision: at, Limit: r.Int64N(9)}
 		addRange(s.Range(t.Context(), req))
 		write(t, s, func(w *Writer) { addRange(w.Range(req)) })
+		// The disk index knows the sizes of some older values, so the estimates can differ.
+		req.KeysOnly = at < s.Revision()
 		if at >= s.CompactRevision() {
 			add(s.RangeBytes(req, 1<<30))
 		}
+		req.KeysOnly, req.SortOrder = false, pb.RangeRequest_SortOrder(r.IntN(3))
+		add(s.Stream(t.Context(), req, 20, func(chunk *Result, _ bool) error {
+			addRange(chunk, nil)
+			return nil
+		}))
+		addRange(s.Range(t.Context(), &pb.RangeRequest{Key: req.Key}))
 	}
 	add(s.LogicalBytes(), s.HistoryBytes(), s.Keys())
 	add(s.RevisionKeeping(r.Int64N(s.HistoryBytes() + 1)))
@@ -107,86 +124,98 @@ func observe(t *testing.T, s *State, at int64, seed uint64) (out []string) {
 	return out
 }
 
-// interruptSpill writes a step without its header. Afterward, s must be opened again.
-func interruptSpill(t *testing.T, s *State) {
-	before, b := s.disk, s.db.NewBatch()
-	_, err := s.Spill()
-	if err = errors.Join(err, before.write(b)); before.horizon == 0 {
-		err = errors.Join(err, b.Delete([]byte{diskIndexPrefix}))
-	}
-	if err := errors.Join(err, b.Commit()); err != nil {
-		t.Fatal(err)
-	}
+// openWithLeases opens a State, and returns the keys that Open has reported as leased.
+func openWithLeases(t *testing.T, db pebbledb.DB, opts Options) (s *State, leased []string) {
+	opts.Leased = func(key string, lease int64) { leased = append(leased, fmt.Sprint(key, lease)) }
+	s = openState(t, db, opts)
+	slices.Sort(leased)
+	return s, leased
 }
 
-// TestSpillChangesNoResult compares a State with one that has its whole index in memory. It
-// restarts between any steps of spilling, pruning and summarizing.
+// TestSpillChangesNoResult compares a State with one that has its whole index in memory. It reads
+// and restarts between any steps of spilling, merging, pruning and summarizing.
 func TestSpillChangesNoResult(t *testing.T) {
-	fromDisk, interrupted, dropped := 0, 0, 0
-	for seed := range testrun.Size[uint64](5, 100) {
+	reached := make(map[string]int)
+	count := func(what string, happened bool) {
+		if reached[what] += 0; happened {
+			reached[what]++
+		}
+	}
+	for seed := range testrun.Size[uint64](4, 300) {
 		r := rand.New(rand.NewPCG(seed, 1))
-		opts := Options{HistoryIndexBytes: 1 + r.Int64N(5000), SummaryBytes: 300, Verify: true}
+		opts := Options{
+			IndexBytes: 1 + r.Int64N(4096<<r.IntN(5)), SummaryBytes: 300, Verify: true,
+			OnRebuild: func(cause error) { t.Errorf("seed %d: %v", seed, cause) },
+		}
 		want, s := openState(t, openDB(t), Options{}), openState(t, openDB(t), opts)
-		for step := range 60 {
-			n, horizon := r.Uint64(), s.disk.horizon
-			mutate(t, want, n)
-			mutate(t, s, n)
-			for range r.IntN(20) {
-				var err error
-				switch s.maxRemoval = 1 + r.IntN(200); r.IntN(3) {
-				case 0:
-					_, err = s.Spill()
-				case 1:
-					_, err = s.Prune(1 + r.IntN(12))
-				default:
-					_, err = s.Summarize()
-				}
-				if err != nil {
-					t.Fatalf("seed %d, step %d: %v", seed, step, err)
+		for step := range 40 {
+			expectSame := func(got, want []string) {
+				t.Helper()
+				for i := range max(len(got), len(want)) {
+					if i == len(got) || i == len(want) || got[i] != want[i] {
+						t.Fatalf("seed %d, step %d, result %d:\ngot  %.300q\nwant %.300q", seed,
+							step, i, got[i:min(i+1, len(got))], want[i:min(i+1, len(want))])
+					}
 				}
 			}
+			n := r.Uint64()
+			expectSame(mutate(t, s, n), mutate(t, want, n))
+			for range r.IntN(1 << r.IntN(9)) {
+				must(t, randomStep(s, r))
+			}
+			count("reads during a spill", s.frozen != nil)
+			count("reads during a merge", s.mergingRuns > 0)
+			count("reads of several runs", len(s.disk.runs) > 2)
 			switch r.IntN(6) {
 			case 0:
-				if s.removal.keys != nil && s.removal.ready {
-					interrupted++
+				count("interrupted removals", s.removal.fromDisk)
+				count("interrupted runs", s.frozen != nil || s.mergingRuns > 0)
+				opts.BuildBytes, opts.ReadOnly = r.Int64N(3)*5000, true
+				_, leased := openWithLeases(t, want.db, Options{})
+				for _, opts.ReadOnly = range []bool{true, false} {
+					must(t, s.db.Flush()) // Open estimates the number of records from the tables
+					var got []string
+					s, got = openWithLeases(t, s.db, opts)
+					expectSame(got, leased)
 				}
-				if r.IntN(2) == 0 {
-					interruptSpill(t, s)
-				}
-				opts.MaySpill = r.IntN(2) == 0
-				opts.Collector = []*Collector{nil, collect(t, s.db)}[r.IntN(2)]
-				s = openState(t, s.db, opts)
 			case 1:
 				pruneAll(t, s)
 				if _, n := unneeded(t, s); n > 0 {
 					t.Fatalf("seed %d, step %d: %d records were not pruned", seed, step, n)
 				}
 			}
-			if s.disk.horizon < horizon {
-				dropped++
-			}
 			first := s.CompactRevision()
 			for _, at := range []int64{
 				first, first + r.Int64N(s.Revision()-first+1), s.disk.horizon - r.Int64N(2),
+				s.Revision(),
 			} {
-				if at >= first && at < s.disk.horizon {
-					fromDisk++
-				}
+				count("reads before the horizon", at >= first && at < s.disk.horizon)
 				checkChanges(t, s, at, rand.New(rand.NewPCG(n, uint64(at))), awkwardKey)
-				got, want := observe(t, s, at, n), observe(t, want, at, n)
-				for i := range want {
-					if got[i] != want[i] {
-						t.Fatalf("seed %d, step %d, revision %d, %+v:\ngot  %s\nwant %s", seed, step,
-							at, s.disk, got[i], want[i])
-					}
-				}
+				expectSame(observe(t, s, at, n), observe(t, want, at, n))
 			}
 		}
 	}
-	if fromDisk < 200 || interrupted < 2 || dropped < 2 {
-		t.Errorf("only %d reads from disk, %d interrupted removals and %d dropped indexes",
-			fromDisk, interrupted, dropped)
+	for what, n := range reached {
+		if n < 2 {
+			t.Errorf("only %d %s", n, what)
+		}
 	}
+}
+
+// randomStep takes one step of background work.
+func randomStep(s *State, r *rand.Rand) (err error) {
+	s.maxRemoval = 1 + r.IntN(200)
+	switch r.IntN(8) {
+	case 0:
+		_, err = s.Summarize()
+	case 1, 2:
+		_, err = s.Prune(1 + r.IntN(12))
+	case 3:
+		_, err = s.Purge(s.CompactRevision() * int64(r.IntN(20)/19))
+	default:
+		_, err = s.Spill()
+	}
+	return err
 }
 
 // churn writes n revisions. Each sets the key "hot" to its number, and creates and deletes a key.
@@ -204,68 +233,150 @@ func churn(t *testing.T, s *State, n int) {
 	})
 }
 
-func TestHistoryIndexIsBounded(t *testing.T) {
-	opts := Options{HistoryIndexBytes: 100 * indexRevisionBytes}
+// putKeys writes the keys with the numbers [from, to), ten in each transaction, and calls KeepUp
+// as the store does.
+func putKeys(t *testing.T, s *State, from, to int) {
+	for ; from < to; from += 10 {
+		must(t, s.KeepUp())
+		write(t, s, func(w *Writer) {
+			for i := from; i < min(from+10, to); i++ {
+				w.Put(numberedKey(i), fmt.Append(nil, i), 0)
+			}
+		})
+	}
+}
+
+func numberedKey(i int) []byte { return fmt.Appendf(nil, "key/%06d", i) }
+
+// TestIndexIsBounded writes without a goroutine that calls Spill.
+func TestIndexIsBounded(t *testing.T) {
+	opts := Options{IndexBytes: 128 << 10, BuildBytes: 256 << 10}
 	s := openState(t, openDB(t), opts)
 	check := func(when string) {
 		t.Helper()
-		if n := len(s.live.get("hot").older()) + s.dead.Len() + s.superseded.len(); n > 120 {
-			t.Errorf("%s, memory has %d items of the history", when, n)
+		if s.IndexBytes() > opts.IndexBytes*5/4 || len(s.disk.runs) > tooManyRuns*5/4 {
+			t.Fatalf("%s, the index has %d bytes and %d runs", when, s.IndexBytes(),
+				len(s.disk.runs))
 		}
 	}
-	churn(t, s, 1000)
-	spillAll(t, s)
-	check("after Spill")
+	const keys = 20_000
+	for i := 0; i < keys; i += 100 {
+		putKeys(t, s, i, i+100)
+		churn(t, s, 10)
+		check("while keys are written")
+	}
+	must(t, s.db.Flush())
+	opts.OnLoadProgress = func(int, int) error { return errors.New("Open reads most records") }
 	s = openState(t, s.db, opts)
 	check("after a restart")
-	churn(t, s, 1000)
-	opts.MaySpill = true
+	must(t, s.db.DeleteRange(DiskIndexRecords()))
+	opts.OnLoadProgress = nil
 	s = openState(t, s.db, opts)
-	check("after a restart with a backlog")
+	check("after a start without the disk index")
+	if s.Keys() != keys+1 {
+		t.Errorf("%d keys, want %d", s.Keys(), keys+1)
+	}
 
-	keys, bytesEach, err := s.SampleHistory(1000)
-	others := len(slices.DeleteFunc(keys, func(key string) bool { return key == "hot" }))
+	sample, bytesEach, err := s.SampleHistory(1000)
+	others := len(slices.DeleteFunc(sample, func(key string) bool { return key == "hot" }))
 	if total := s.HistoryBytes(); err != nil || others < 600 || others > 720 ||
 		1000*bytesEach < total*9/10 || 1000*bytesEach > total {
 		t.Errorf("%d of 1000 samples of %d bytes are deleted keys, want two thirds of %d: %v",
 			others, bytesEach, total, err)
 	}
+}
 
-	churn(t, s, 1)
-	compactTo(t, s, s.Revision())
+func deleteAndCompact(t *testing.T, s *State, key, end []byte) {
+	write(t, s, func(w *Writer) {
+		_, _, err := w.DeleteRange(key, end, false)
+		w.BumpRevision(1)
+		must(t, err, w.Compact(w.Revision()))
+	})
 	pruneAll(t, s)
-	it, err := s.db.NewIter(pebbledb.Bounds{Upper: []byte{summaryPrefix}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer it.Close()
-	if it.First() {
-		t.Errorf("record %q remains after the whole history was compacted", it.Key())
+}
+
+func TestSmallIndexReturnsToMemory(t *testing.T) {
+	opts := Options{IndexBytes: 64 << 10}
+	s := openState(t, openDB(t), opts)
+	putKeys(t, s, 0, 2000)
+	deleteAndCompact(t, s, numberedKey(10), []byte{0})
+	spillAll(t, s)
+	s = openState(t, s.db, opts)
+	from, to := DiskIndexRecords()
+	found, err := hasKeys(s.db.Reader, pebbledb.Bounds{Lower: from, Upper: to})
+	if found || err != nil || s.UsesDiskIndex() || s.Keys() != 10 {
+		t.Errorf("the disk index of %d keys remains: %v", s.Keys(), err)
 	}
 }
 
-// TestSpillPassesCompactedRevisions checks that Prune does not drop a disk index that is being
-// built, and so far covers only keys from before the compaction revision.
-func TestSpillPassesCompactedRevisions(t *testing.T) {
-	s := openState(t, openDB(t), Options{HistoryIndexBytes: 1})
-	for i := range byte(10) {
-		write(t, s, func(w *Writer) { w.Put([]byte{i}, nil, 0) })
-	}
-	compactTo(t, s, s.Revision())
-	churn(t, s, 2)
-	for range 12 {
-		if _, err := s.Spill(); err != nil {
-			t.Fatal(err)
+// TestPurgeErasesValues matters because the disk index repeats small values.
+func TestPurgeErasesValues(t *testing.T) {
+	s := openState(t, openDB(t), Options{IndexBytes: 64 << 10})
+	write(t, s, func(w *Writer) { w.Put([]byte("password"), []byte("secret"), 0) })
+	putKeys(t, s, 0, 2000)
+	deleteAndCompact(t, s, []byte("password"), nil)
+	isStored := func() bool {
+		it, err := s.db.NewIter(pebbledb.Bounds{})
+		must(t, err)
+		defer it.Close()
+		for it.First(); it.Valid() && !bytes.Contains(it.Value(), []byte("secret")); it.Next() {
 		}
-		pruneAll(t, s)
+		return it.Valid()
 	}
-	if s.disk.horizon != s.Revision() {
-		t.Errorf("the horizon is %d, want %d", s.disk.horizon, s.Revision())
+	before := isStored()
+	for more, err := true, error(nil); more; must(t, err) {
+		more, err = s.Purge(s.CompactRevision())
+	}
+	if !before || isStored() {
+		t.Errorf("the value is stored before Purge: %t; after it: %t", before, isStored())
+	}
+}
+
+// TestRangeJumpsOverDeletedKeys reads the head of a queue.
+func TestRangeJumpsOverDeletedKeys(t *testing.T) {
+	s := openState(t, openDB(t), Options{IndexBytes: 256 << 10})
+	const keys, head = 30_000, 29_321
+	putKeys(t, s, 0, keys)
+	write(t, s, func(w *Writer) {
+		_, _, err := w.DeleteRange(numberedKey(1), numberedKey(head), false)
+		must(t, err)
+	})
+	for _, where := range []string{"memory", "a run"} {
+		var existing []string
+		visited := 0
+		err := s.ascendAt(interval{unbounded: true}, s.Revision(), false, func(e *entry) bool {
+			if visited++; !e.dead() {
+				existing = append(existing, e.key)
+			}
+			return len(existing) < 2
+		})
+		want := []string{string(numberedKey(0)), string(numberedKey(head))}
+		if err != nil || !slices.Equal(existing, want) || visited > keys/8 {
+			t.Errorf("tombstones in %s: found %q after %d keys: %v", where, existing, visited, err)
+		}
+		spillAll(t, s)
+	}
+}
+
+func TestHotKeyOnDiskIsCached(t *testing.T) {
+	s := openState(t, openDB(t), Options{IndexBytes: 64 << 10})
+	putKeys(t, s, 0, 2000)
+	req := &pb.RangeRequest{Key: numberedKey(7)}
+	for _, want := range []string{"7", "new"} {
+		if r := s.RangeInMemory(req); r != nil {
+			t.Fatalf("the key is in memory before it was read: %v", r.KVs)
+		}
+		_, err := s.Range(t.Context(), req)
+		if r := s.RangeInMemory(req); err != nil || r == nil || string(r.KVs[0].Value) != want {
+			t.Fatalf("got %v and %v, want %q", r, err, want)
+		}
+		write(t, s, func(w *Writer) { w.Put(req.Key, []byte("new"), 0) })
+		putKeys(t, s, 2000, 3000)
 	}
 }
 
 func TestSpillConcurrently(t *testing.T) {
-	opts := Options{HistoryIndexBytes: 2000, Verify: true}
+	opts := Options{IndexBytes: 8000, Verify: true}
 	want, s := openState(t, openDB(t), Options{}), openState(t, openDB(t), opts)
 	var done atomic.Bool
 	var running sync.WaitGroup
@@ -310,29 +421,97 @@ func TestSpillConcurrently(t *testing.T) {
 	}
 }
 
-func TestVerifyDiskIndex(t *testing.T) {
-	for _, prefix := range []byte{diskQueuePrefix, diskIndexPrefix} {
-		s := openState(t, openDB(t), Options{HistoryIndexBytes: 1})
-		churn(t, s, 10)
+// TestCorruptIndexIsNeverServed removes each record of the disk index in turn.
+func TestCorruptIndexIsNeverServed(t *testing.T) {
+	opts := Options{IndexBytes: 16 << 10}
+	fill := func() *State {
+		s := openState(t, openDB(t), opts)
+		putKeys(t, s, 0, 150)
+		churn(t, s, 4)
+		putKeys(t, s, 0, 50)
 		spillAll(t, s)
-		it, err := s.db.NewIter(pebbledb.Bounds{})
-		if err != nil {
-			t.Fatal(err)
+		return s
+	}
+	all := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}
+	intact := fill()
+	want, err := intact.Range(t.Context(), all)
+	must(t, err)
+	from, to := DiskIndexRecords()
+	it, err := intact.db.NewIter(pebbledb.Bounds{Lower: from, Upper: to})
+	must(t, err)
+	defer it.Close()
+	rebuilt, rejected := 0, 0
+	opts.OnRebuild = func(error) { rebuilt++ }
+	for it.First(); it.Valid(); it.Next() {
+		db := fill().db
+		must(t, db.Delete(it.Key()))
+		s, before := openState(t, db, opts), rebuilt
+		got, err := s.Range(t.Context(), all)
+		if errors.Is(err, ErrCorruptIndex) {
+			rejected++
+		} else if err != nil || fmt.Sprint(got) != fmt.Sprint(want) {
+			t.Fatalf("without record %q: %v, or other keys", it.Key(), err)
 		}
-		it.SeekLT([]byte{prefix + 1})
-		it.Prev()
-		if err := errors.Join(s.db.Delete(it.Key()), it.Close()); err != nil {
-			t.Fatal(err)
+		_, unverified := Open(db, Options{IndexBytes: opts.IndexBytes, Verify: true})
+		if err != nil && rebuilt == before && !errors.Is(unverified, ErrCorruptIndex) {
+			t.Errorf("without record %q, verification returns %v", it.Key(), unverified)
 		}
-		if _, err := Open(s.db, Options{Verify: true}); !errors.Is(err, ErrMalformed) {
-			t.Errorf("without a record of prefix %c: %v", prefix, err)
+	}
+	if rebuilt == 0 || rejected == 0 {
+		t.Errorf("%d indexes were rebuilt, and %d reads rejected", rebuilt, rejected)
+	}
+}
+
+// TestRollbackDoesNotResurrectKeys runs a release that ignores the disk index in between.
+func TestRollbackDoesNotResurrectKeys(t *testing.T) {
+	for _, deletes := range []bool{false, true} {
+		rebuilt := false
+		opts := Options{IndexBytes: 16 << 10, OnRebuild: func(error) { rebuilt = true }}
+		s := openState(t, openDB(t), opts)
+		putKeys(t, s, 0, 500)
+		header, closer, err := s.db.Get([]byte(diskHeaderKey))
+		must(t, err)
+		header = bytes.Clone(header)
+		must(t, closer.Close(), s.db.Delete([]byte(diskHeaderKey)))
+
+		older := openState(t, s.db, Options{ReadOnly: true}) // so that it leaves the runs
+		putKeys(t, older, 0, 20)
+		putKeys(t, older, 0, 20)
+		deleteAndCompact(t, older, numberedKey(map[bool]int{true: 7, false: 999}[deletes]), nil)
+		must(t, s.db.Set([]byte(diskHeaderKey), header), s.db.Set([]byte("h"), []byte("its own")))
+
+		opts.Verify = true
+		s = openState(t, s.db, opts)
+		pruneAll(t, s)
+		at := s.Revision()
+		if rebuilt != deletes || !slices.Equal(observe(t, s, at, 1), observe(t, older, at, 1)) {
+			t.Errorf("with a deletion: %t; rebuilt: %t; %d keys", deletes, rebuilt, s.Keys())
 		}
+		if _, _, err := s.db.Get([]byte("h")); !errors.Is(err, pebbledb.ErrNotFound) {
+			t.Errorf("the index of the older release remains: %v", err)
+		}
+	}
+}
+
+// TestOpenDistrustsVersions loads a history in which a key is created twice without a deletion.
+func TestOpenDistrustsVersions(t *testing.T) {
+	db, l := openDB(t), NewLoader(0, true)
+	b := db.NewBatch()
+	for main := int64(2); main < 100; main++ {
+		must(t, l.Add(b, Change{Revision: Revision{Main: main}, KV: &mvccpb.KeyValue{
+			Key: numberedKey(int(main % 50)), CreateRevision: main, ModRevision: main, Version: 1,
+		}}))
+	}
+	_, err := l.Finish(b)
+	must(t, err, b.Commit(), db.Flush())
+	if s := openState(t, db, Options{IndexBytes: 4000, BuildBytes: 8000}); s.Keys() != 50 {
+		t.Errorf("%d keys, want 50", s.Keys())
 	}
 }
 
 // TestSpillAfterAbort checks that the disk index never includes changes that were not written.
 func TestSpillAfterAbort(t *testing.T) {
-	s := openState(t, openDB(t), Options{HistoryIndexBytes: 1})
+	s := openState(t, openDB(t), Options{IndexBytes: 1})
 	write(t, s, func(w *Writer) { w.Put([]byte("k"), nil, 0) })
 	w := s.Begin(s.db.NewBatch())
 	w.Put([]byte("k"), nil, 0)
@@ -345,51 +524,15 @@ func TestSpillAfterAbort(t *testing.T) {
 	}
 }
 
-func FuzzDiskIndex(f *testing.F) {
-	e := &entry{key: "a\x00\xff", main: 7, create: 3, version: 2, more: &history{lease: 5}}
-	f.Add(appendDiskKey(nil, e.key, e.revision())[1:], appendDiskValue(nil, e))
-	f.Add(appendQueueKey(nil, 70)[1:], appendQueueValue(nil, garbageItem{at: 4, key: "k"}))
+func FuzzDiskQueue(f *testing.F) {
+	f.Add(appendQueueKey(nil, 70)[2:], appendQueueValue(nil, garbageItem{at: 4, key: "k"}))
 	f.Fuzz(func(t *testing.T, rest, value []byte) {
-		key := append([]byte{0}, rest...)
-		for _, key[0] = range []byte{diskIndexPrefix, longKeyPrefix} {
-			if e, err := decodeDiskEntry(key, value); err == nil &&
-				!bytes.Equal(appendDiskKey(nil, e.key, e.revision()), key) {
-				t.Errorf("key %x was decoded as %q at %v", key, e.key, e.revision())
-			}
-		}
-		key[0] = diskQueuePrefix
+		key := append(queueBounds().Lower, rest...)
 		if d, err := decodeQueueItem(key, value); err == nil &&
 			!bytes.Equal(appendQueueValue(appendQueueKey(nil, d.total), d), append(key, value...)) {
 			t.Errorf("item %x was decoded as %+v", value, d)
 		}
 	})
-}
-
-// TestSpillTrimsTheValueCache matters because a slot of the cache keeps a replaced entry in memory.
-func TestSpillTrimsTheValueCache(t *testing.T) {
-	s := openState(t, openDB(t), Options{HistoryIndexBytes: 1, ValueCacheBytes: 1000})
-	churn(t, s, 100)
-	spillAll(t, s)
-	if used, _ := s.ValueCache(); used > 1000 {
-		t.Errorf("the cache uses %d bytes", used)
-	}
-}
-
-// TestUnfinishedSpillDoesNotResurrectKeys prunes a key that only an unfinished step has indexed.
-func TestUnfinishedSpillDoesNotResurrectKeys(t *testing.T) {
-	opts := Options{HistoryIndexBytes: 1}
-	s := openState(t, openDB(t), opts)
-	putAndDelete(t, s, []byte("deleted"))
-	interruptSpill(t, s)
-	s = openState(t, s.db, opts)
-	churn(t, s, 1)
-	compactTo(t, s, s.Revision())
-	pruneAll(t, s)
-	churn(t, s, 1)
-	spillAll(t, s)
-	if openState(t, s.db, opts).Count([]byte("deleted"), nil) != 0 {
-		t.Error("the key exists again after a restart")
-	}
 }
 
 func putAndDelete(t *testing.T, s *State, key []byte) {
@@ -400,41 +543,4 @@ func putAndDelete(t *testing.T, s *State, key []byte) {
 			t.Fatal(err)
 		}
 	})
-}
-
-func TestPruneFreesLongKeys(t *testing.T) {
-	s := openState(t, openDB(t), Options{HistoryIndexBytes: 1})
-	putAndDelete(t, s, make([]byte, maxDiskKeyBytes+1))
-	churn(t, s, 1)
-	spillAll(t, s)
-	compactTo(t, s, s.Revision())
-	if pruneAll(t, s); s.dead.Len() != 0 {
-		t.Error("a compacted key is still in memory")
-	}
-}
-
-// TestOpenSpillsOnlyWholeTransactions loads transactions that span many batches, and that each
-// exceed the limit on the history.
-func TestOpenSpillsOnlyWholeTransactions(t *testing.T) {
-	s := openState(t, openDB(t), Options{})
-	for range 4 {
-		write(t, s, func(w *Writer) {
-			for i := range 100 {
-				w.Put(fmt.Appendf(nil, "key %d", i), nil, 0)
-			}
-		})
-	}
-	if err := s.db.Flush(); err != nil {
-		t.Fatal(err)
-	}
-	loaded := openState(t, s.db, Options{
-		BuildBytes: 4 * batchedBytes * loadBatchShare, MaySpill: true,
-		HistoryIndexBytes: 20 * indexRevisionBytes,
-	})
-	if loaded.disk.horizon != s.Revision() || loaded.disk.total != s.superseded.total ||
-		loaded.superseded.len() != 0 {
-		t.Errorf("the disk index is %+v, want all %d bytes of the history", loaded.disk,
-			s.superseded.total)
-	}
-	openState(t, s.db, Options{Verify: true})
 }

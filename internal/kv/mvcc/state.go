@@ -10,6 +10,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/kvorum/kvorum/internal/kv/keyrun"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
@@ -27,7 +28,7 @@ type Options struct {
 	ValueCacheBytes int64
 	// Readers is the number of goroutines that may read the values of one range. 0 means 1.
 	Readers int
-	// Leased, if set, is called by Open for every key that is attached to a lease, in key order.
+	// Leased, if set, is called by Open for every key that is attached to a lease.
 	Leased func(key string, lease int64)
 	// Collector, if set, holds the records of the database, so that Open does not read them.
 	Collector *Collector
@@ -37,17 +38,18 @@ type Options struct {
 	// OnIndexBuild, if set, is called before Open reads the database, with an estimate of the
 	// memory that building the index takes. The returned function is called when Open finishes.
 	OnIndexBuild func(bytes int) (done func())
-	// BuildBytes, if positive, is the memory that building the index may take. If the fast method
-	// might need more, Open uses a slower one that needs little more than the index itself.
+	// OnRebuild, if set, is called if Open discards the disk index, before it builds a new one.
+	OnRebuild func(cause error)
+	// BuildBytes, if positive, is the memory that building the index may take. If all records at
+	// once might need more, Open builds the index in parts and moves them to disk.
 	BuildBytes int64
 	// SummaryBytes is the size of the records that one summary covers. 0 selects
 	// DefaultSummaryBytes.
 	SummaryBytes int64
-	// HistoryIndexBytes, if positive, limits the memory for the index of superseded revisions and
-	// deleted keys. Beyond it, Spill is due.
-	HistoryIndexBytes int64
-	// MaySpill allows Open to write the disk index, so that it stays within that limit.
-	MaySpill bool
+	// IndexBytes, if positive, limits the memory of the index. The rest of it moves to disk.
+	IndexBytes int64
+	// ReadOnly keeps Open from writing. What the disk index lacks is then indexed in memory.
+	ReadOnly bool
 	// Verify makes Open also compare the summaries and the disk index with their records.
 	Verify bool
 }
@@ -70,33 +72,38 @@ type State struct {
 	snapshot pebbledb.Snapshot // set only in the result of pin
 	readers  int
 
-	// mu guards the fields from live to removing, but not the values that index entries point to.
+	// mu guards the fields from layer to aborted, but not the values that index entries point to.
 	mu         sync.RWMutex
-	live       *tree
-	dead       *tree
+	layer                   // the active layer, which receives the writes
+	frozen     *frozenLayer // nil unless Spill is writing it
+	disk       diskIndex
 	meta       meta
 	superseded garbage
 	tombstones garbage
-	disk       diskIndex
-	spilling   bool // see SpillDue
-	cache      *cache
+	// mergingRuns is the number of runs up to the last one that is being merged.
+	mergingRuns int
+	// purgedAt is the compaction revision at the start of the last merge of all runs, or 0.
+	purgedAt int64
+	cache    *cache
 	// unwritten holds superseded records that are in the current batch but not yet in Pebble.
 	unwritten map[Revision][]byte
 	scratch   []byte
-	// removing is true while some revisions have been removed from the index but not yet from
-	// Pebble.
+	// removing is true while some revisions have been removed from the in-memory queues but not yet
+	// from Pebble.
 	removing bool
-	// unindexed counts the keys that Collector.NeededKeys left out of the index. It is nil if the
-	// index is complete.
-	unindexed *unindexedTotals
+	// aborted is set once a Writer has changed the index, but not the database.
+	aborted bool
 
-	pruning    sync.Mutex // guards removal, spilledBefore and the summaries; acquired before mu
+	spilling  sync.Mutex // guards work; acquired before pruning
+	work      spillWork
+	owedBytes int64 // the work that KeepUp may do; belongs to the goroutine that writes
+
+	pruning    sync.Mutex // guards removal and the summaries; acquired before mu
 	removal    removal
 	maxRemoval int
 
-	maxChangeWork     int // maxChangeWork, except in tests
-	historyIndexBytes int64
-	spilledBefore     bool // since Open
+	maxChangeWork int           // maxChangeWork, except in tests
+	indexBytes    *atomic.Int64 // Options.IndexBytes
 
 	summarized    Revision // the records up to this one are in summaries; zero if none are
 	summaryBuffer summaryBuffer
@@ -110,19 +117,36 @@ type State struct {
 	// These are the results of Revision, CompactRevision and Keys. A member must report its status
 	// even if a Writer holds mu while it waits for a disk that hangs.
 	revision, compacted, keys atomic.Int64
+	// These describe the index in the same way; see publishIndexLocked.
+	layered    atomic.Bool
+	layerBytes atomic.Int64
+	runs       atomic.Pointer[[]*keyrun.Run]
 }
 
 // publishCountsLocked updates the copies that are read without mu. The caller still holds mu, so
 // that no read can return a revision that Revision has yet to report.
 func (s *State) publishCountsLocked() {
-	keys := s.live.Len()
-	if s.unindexed != nil {
-		keys += s.unindexed.keys
-	}
-	s.keys.Store(int64(keys))
+	s.keys.Store(s.keyCount())
+	s.publishLayerBytesLocked()
 	// The compaction revision is stored last, so that it never exceeds the revision.
 	s.revision.Store(s.meta.revision)
 	s.compacted.Store(s.meta.compacted)
+}
+
+// publishIndexLocked is like publishCountsLocked, after a change of the layers or the runs.
+func (s *State) publishIndexLocked() {
+	s.layered.Store(s.isLayered())
+	s.runs.Store(new(s.disk.runs))
+	s.publishLayerBytesLocked()
+}
+
+func (s *State) publishLayerBytesLocked() {
+	sizeBytes := s.layer.entryBytes() +
+		int64(s.superseded.len()+s.tombstones.len())*indexRevisionBytes
+	if s.frozen != nil {
+		sizeBytes += s.frozen.entryBytes()
+	}
+	s.layerBytes.Store(sizeBytes)
 }
 
 // meta is the metadata of the key space.
@@ -146,12 +170,12 @@ func Create(b pebbledb.Batch) error {
 func Open(db pebbledb.DB, opts Options) (*State, error) {
 	opts.ValueCacheBytes = cmp.Or(opts.ValueCacheBytes, DefaultValueCacheBytes)
 	s := &State{
-		db: db, live: newTree(), dead: newTree(), cache: &cache{budget: opts.ValueCacheBytes},
+		db: db, layer: newLayer(), cache: &cache{budget: opts.ValueCacheBytes},
 		unwritten: make(map[Revision][]byte), maxRemoval: maxRemoval, counts: new(counts),
-		summaryBytes:      cmp.Or(opts.SummaryBytes, DefaultSummaryBytes),
-		historyIndexBytes: opts.HistoryIndexBytes, maxChangeWork: maxChangeWork,
-		readers: opts.Readers,
+		summaryBytes:  cmp.Or(opts.SummaryBytes, DefaultSummaryBytes),
+		maxChangeWork: maxChangeWork, indexBytes: new(atomic.Int64), readers: opts.Readers,
 	}
+	s.indexBytes.Store(opts.IndexBytes)
 	err := s.meta.read(db.Reader)
 	if err != nil {
 		return nil, err
@@ -159,14 +183,14 @@ func Open(db pebbledb.DB, opts Options) (*State, error) {
 	if s.summarized, err = lastSummarized(db.Reader); err != nil {
 		return nil, fmt.Errorf("failed to read the key summaries: %w", err)
 	}
-	if opts.Collector != nil && !opts.Collector.overflowed() {
-		s.build(opts.Collector.parts(minRebuildPart), opts.Leased)
-	} else if err := s.readIndex(opts); err != nil {
+	err = s.load(opts)
+	if err == nil && opts.Leased != nil {
+		err = s.eachLeased(opts.Leased)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("failed to build the key index: %w", err)
 	}
-	if g := opts.Collector; g != nil && g.NeededKeys != nil {
-		s.unindexed = new(g.unindexed(s.live))
-	}
+	s.publishIndexLocked()
 	s.bytes.Store(s.meta.bytes)
 	s.publishCountsLocked() // no other goroutine has s yet
 	return s, nil
@@ -175,45 +199,7 @@ func Open(db pebbledb.DB, opts Options) (*State, error) {
 // CheckMetadata returns an error if Open would reject the metadata in db. Collector.Add checks the
 // other records.
 func CheckMetadata(db pebbledb.Reader) error {
-	var m meta
-	if err := m.read(db); err != nil {
-		return err
-	}
-	_, err := readDiskIndex(db, m)
-	return err
-}
-
-// readIndex builds the index from the database.
-func (s *State) readIndex(opts Options) error {
-	tables, err := revisionTables(s.db)
-	if err != nil {
-		return err
-	}
-	if s.disk, err = readDiskIndex(s.db.Reader, s.meta); err != nil {
-		return err
-	}
-	records := recordsIn(tables)
-	progress := &loadProgress{total: records, report: opts.OnLoadProgress}
-	if opts.Verify {
-		if err := s.verifySummaries(progress); err != nil {
-			return err
-		}
-		if err := s.verifyDiskIndex(progress); err != nil {
-			return err
-		}
-	}
-	if s.disk.horizon > 0 || opts.Collector != nil || // it has overflowed
-		opts.BuildBytes > 0 && int64(records)*rebuildBytes+keyBytesIn(tables) > opts.BuildBytes {
-		return s.buildInPlace(progress, opts)
-	}
-	if opts.OnIndexBuild != nil {
-		defer opts.OnIndexBuild(records * rebuildBytes)()
-	}
-	parts, err := s.readParts(tables, minRebuildPart, progress)
-	if err == nil {
-		s.build(parts, opts.Leased)
-	}
-	return err
+	return new(meta).read(db)
 }
 
 func (m meta) write(b pebbledb.Batch) error {
@@ -257,18 +243,9 @@ func (m *meta) read(db pebbledb.Reader) error {
 
 // DropValueCache empties the value cache. Later reads fetch values from the database and cache them
 // again. It is safe for concurrent use.
-func (s *State) DropValueCache() { s.cache.evictAll() }
-
-// DropIndex frees the index of a State that is about to be discarded. Afterward, its keys must not
-// be read or written. It is safe for concurrent use.
-func (s *State) DropIndex() {
-	s.pruning.Lock()
-	defer s.pruning.Unlock()
-	s.DropValueCache()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.live, s.dead, s.superseded, s.tombstones = newTree(), newTree(), garbage{}, garbage{}
-	s.publishCountsLocked()
+func (s *State) DropValueCache() {
+	s.cache.evictAll()
+	s.cache.stored.trim(0)
 }
 
 // Revision returns the latest revision. It is safe for concurrent use and does not wait for a
@@ -295,6 +272,10 @@ func (s *State) Hash() uint64 {
 // Keys returns the number of existing keys. It is safe for concurrent use and does not wait for a
 // Writer.
 func (s *State) Keys() int { return int(s.keys.Load()) }
+
+// UsesDiskIndex reports whether a Writer may have to read from disk to find a key. It is safe for
+// concurrent use and does not wait for a Writer.
+func (s *State) UsesDiskIndex() bool { return s.layered.Load() }
 
 // roll adds a change to the rolling hash.
 func (m *meta) roll(parts ...[]byte) {

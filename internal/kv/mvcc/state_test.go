@@ -34,6 +34,13 @@ func openDB(t *testing.T) pebbledb.DB {
 	return db
 }
 
+func must(t testing.TB, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
 type quiet struct{ t *testing.T }
 
 func (quiet) Infof(string, ...any)             {}

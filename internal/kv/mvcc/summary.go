@@ -283,7 +283,7 @@ func (b *summaryBuffer) write() error {
 func (s *State) hasLargeRecords() bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	records := int64(s.live.Len() + s.superseded.len() + s.tombstones.len())
+	records := s.keyCount() + int64(s.superseded.len()+s.tombstones.len())
 	sizeBytes := s.meta.bytes - (s.disk.total - s.disk.freed)
 	return records > 0 && sizeBytes/records >= s.summaryBytes/maxSummaryRecords
 }

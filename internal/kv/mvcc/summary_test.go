@@ -63,17 +63,12 @@ func TestSummariesYieldTheSameIndex(t *testing.T) {
 			if !slices.Equal(sizesOf(t, db, ChangeSizes), sizesOf(t, db, Changes)) {
 				t.Fatalf("seed %d: ChangeSizes differs from Changes", seed)
 			}
-			want := dump(openState(t, db, Options{Collector: collect(t, db)}))
-			inPlace := openState(t, db, Options{BuildBytes: 1, Verify: true})
-			inPlace.superseded = sorted(inPlace.superseded)
+			want := dump(openState(t, db, Options{Collector: collect(t, db), Verify: true}))
 			restarted := openState(t, db, opts)
 			for i, got := range []*State{restarted, inParts(t, restarted)} {
 				if !slices.Equal(dump(got), want) {
 					t.Fatalf("seed %d: index %d differs", seed, i)
 				}
-			}
-			if keys := len(want) - 2; !slices.Equal(dump(inPlace)[:keys], want[:keys]) {
-				t.Fatalf("seed %d: the index that was built in place differs", seed)
 			}
 			if r.IntN(2) == 0 {
 				s = restarted
@@ -105,7 +100,7 @@ func sizesOf(
 // inParts rebuilds the index of s in as many parts as possible.
 func inParts(t *testing.T, s *State) *State {
 	t.Helper()
-	tables, err := revisionTables(s.db)
+	tables, err := revisionTables(s.db, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,9 +108,7 @@ func inParts(t *testing.T, s *State) *State {
 	if err != nil {
 		t.Fatal(err)
 	}
-	again := &State{db: s.db, live: newTree(), dead: newTree(), meta: s.meta}
-	again.build(parts, nil)
-	return again
+	return buildFrom(t, s, parts)
 }
 
 func TestOpenReadsSummarizedRecordsOnlyToVerify(t *testing.T) {

@@ -33,6 +33,10 @@ type Writer struct {
 	compacted, freed int64
 	err              error
 	writtenBytes     int64
+	// lowerKey and lower are the argument and the result of the last call of findLower. A
+	// transaction often compares a key, and then writes it.
+	lowerKey string
+	lower    *entry
 	// record is true if changes are recorded as events.
 	record         bool
 	events         []Event
@@ -111,14 +115,9 @@ func (w *Writer) Events() []Event { return w.events }
 // visible. After an error, the State must not be used.
 func (w *Writer) Commit() error {
 	defer w.end()
-	if w.err != nil {
-		return w.err
-	}
-	if err := w.s.meta.write(w.batch); err != nil {
+	if err := w.writeBatch(); err != nil {
+		w.discard()
 		return err
-	}
-	if err := w.batch.Commit(); err != nil {
-		return fmt.Errorf("failed to write to the database: %w", err)
 	}
 	s := w.s
 	if clear(s.unwritten); w.visible != nil {
@@ -129,6 +128,20 @@ func (w *Writer) Commit() error {
 	}
 	s.bytes.Store(s.meta.bytes)
 	s.cache.markCommitted()
+	s.owedBytes += keepUpFactor * w.writtenBytes
+	return nil
+}
+
+func (w *Writer) writeBatch() error {
+	if w.err != nil {
+		return w.err
+	}
+	if err := w.s.meta.write(w.batch); err != nil {
+		return err
+	}
+	if err := w.batch.Commit(); err != nil {
+		return fmt.Errorf("failed to write to the database: %w", err)
+	}
 	return nil
 }
 
@@ -147,10 +160,15 @@ func (w *Writer) Err() error { return w.err }
 // Abort unblocks readers after an error. The batch is not written, so the index is ahead of the
 // database, and the State must not be used afterwards.
 func (w *Writer) Abort() error {
-	// A waiting Prune must not delete records for a compaction that was never written.
-	w.s.meta.compacted, w.s.disk.freed = w.compacted, w.freed
+	w.discard()
 	w.end()
 	return nil
+}
+
+// discard keeps a waiting Prune or Spill from acting on changes that were never written.
+func (w *Writer) discard() {
+	w.s.meta.compacted, w.s.disk.freed = w.compacted, w.freed
+	w.s.aborted = true
 }
 
 // CheckRevision returns an error if rev is a future or compacted revision.
@@ -186,11 +204,56 @@ func (w *Writer) Hash() uint64 { return w.s.meta.hash }
 // Get returns the current key-value pair, or nil if the key does not exist. The caller may retain
 // the value.
 func (w *Writer) Get(key []byte) (*mvccpb.KeyValue, error) {
-	e := w.s.live.get(string(key))
+	e := w.find(key)
 	if e == nil {
-		return nil, nil
+		return nil, w.err
 	}
 	return w.load(e)
+}
+
+// find returns the entry of an existing key, or nil. If the disk index cannot be read, the result
+// is nil and Commit fails, so no decision that is based on it takes effect.
+func (w *Writer) find(key []byte) *entry {
+	e := w.s.live.get(string(key))
+	if e != nil || !w.s.isLayered() || w.s.dead.get(string(key)) != nil {
+		return e
+	}
+	return w.findLower(string(key))
+}
+
+// findLower is like find, for a key that the active layer lacks.
+func (w *Writer) findLower(key string) *entry {
+	s := w.s
+	if !s.isLayered() {
+		return nil
+	}
+	if key == w.lowerKey {
+		return w.lower
+	}
+	var e *entry
+	if s.frozen != nil {
+		e, _ = s.frozen.find(key)
+	}
+	if e == nil {
+		var err error
+		e, err = s.disk.find(s.db.Reader, s.cache, key, s.meta.revision)
+		w.fail(err)
+	}
+	if e != nil && e.dead() {
+		e = nil
+	}
+	w.lowerKey, w.lower = key, e
+	return e
+}
+
+// ascend calls visit for the existing keys in a range, in order, until it returns false. After an
+// error, Commit fails.
+func (w *Writer) ascend(key, end []byte, withValues bool, visit func(*entry) bool) {
+	if len(end) > 0 {
+		w.fail(w.s.ascendExisting(intervalOf(key, end), withValues, visit))
+	} else if e := w.find(key); e != nil {
+		visit(e)
+	}
 }
 
 func (w *Writer) load(e *entry) (*mvccpb.KeyValue, error) {
@@ -208,17 +271,17 @@ func (w *Writer) load(e *entry) (*mvccpb.KeyValue, error) {
 // ReadMetadata sets the revisions, the version and the lease of kv to those of a key, if it exists.
 func (w *Writer) ReadMetadata(key []byte, kv *mvccpb.KeyValue) {
 	w.s.counts.ranges.Add(1)
-	if e := w.s.live.get(string(key)); e != nil {
+	if e := w.find(key); e != nil {
 		e.fillMetadata(kv)
 	}
 }
 
 // Exists reports whether the key currently exists.
-func (w *Writer) Exists(key []byte) bool { return w.s.live.get(string(key)) != nil }
+func (w *Writer) Exists(key []byte) bool { return w.find(key) != nil }
 
 // Lease returns the lease ID of the key, or 0 if the key has no lease or does not exist.
 func (w *Writer) Lease(key []byte) int64 {
-	if e := w.s.live.get(string(key)); e != nil {
+	if e := w.find(key); e != nil {
 		return e.lease()
 	}
 	return 0
@@ -264,23 +327,14 @@ func (w *Writer) put(key, value, compressed []byte, lease int64) {
 	}
 	e.value.Store(&value)
 	w.latest = &e.sized
-	var oldLease int64
-	// One search both inserts e and finds the old entry. Completing e afterwards is safe, because
-	// readers cannot see it before Commit.
-	old := s.live.set(e)
+	old := w.insert(e, lease)
 	w.resize(e.key, old, e)
+	s.currentBytes += e.sizeBytes()
+	var oldLease int64
 	if old != nil {
 		oldLease = old.lease()
 		e.key, e.create, e.version = old.key, old.create, old.version+1
-	}
-	if old != nil && s.unindexed == nil { // a partial index has no history
-		e.more = old.withOlder(lease)
 		w.supersede(old, rev.Main)
-	} else if old := s.dead.get(e.key); old != nil {
-		e.key, e.more = old.key, old.withOlder(lease)
-		s.dead.remove(old.key)
-	} else if lease != 0 {
-		e.more = &history{lease: lease}
 	}
 	w.moveLease(e.key, oldLease, lease)
 	s.cache.add(e)
@@ -293,19 +347,49 @@ func (w *Writer) put(key, value, compressed []byte, lease int64) {
 	})
 }
 
+// insert adds the entry of a put to the active layer, and sets its history. It returns the entry of
+// the existing key, or nil.
+func (w *Writer) insert(e *entry, lease int64) (old *entry) {
+	s := w.s
+	// One search both inserts e and finds the old entry. Completing e afterwards is safe, because
+	// readers cannot see it before Commit.
+	old = s.live.set(e)
+	if old != nil {
+		e.more = old.withOlder(lease)
+		return old
+	}
+	if deleted := s.dead.get(e.key); deleted != nil {
+		e.key, e.more = deleted.key, deleted.withOlder(lease)
+		s.dead.remove(deleted.key)
+		return nil
+	}
+	if lease != 0 {
+		e.more = &history{lease: lease}
+	}
+	s.keyBytes += int64(len(e.key))
+	old = w.findLower(e.key)
+	if old != nil {
+		s.replaced.set(e)
+	}
+	return old
+}
+
 // delete deletes an existing key.
 func (w *Writer) delete(old *entry) {
 	s, rev := w.s, w.change()
-	e := &entry{key: old.key, main: rev.Main, sub: rev.Sub, sized: deadBit, more: old.withOlder(0)}
+	e := &entry{key: old.key, main: rev.Main, sub: rev.Sub, sized: deadBit}
+	if s.live.remove(old.key) != nil {
+		e.more = old.withOlder(0)
+	} else { // it is in a lower layer
+		s.keyBytes += int64(len(e.key))
+		s.replaced.set(e)
+	}
+	s.dead.set(e)
 	w.moveLease(old.key, old.lease(), 0)
 	w.resize(old.key, old, nil)
-	s.live.remove(old.key)
+	w.supersede(old, rev.Main)
 	r := record{key: []byte(old.key), tombstone: true}
-	if w.latest = &e.sized; s.unindexed == nil { // a partial index has no history
-		w.supersede(old, rev.Main)
-		s.dead.set(e)
-		w.latest = s.tombstones.add(rev.Main+1, rev, e.sized, e.key, r.sizeBytes())
-	}
+	w.latest = s.tombstones.add(rev.Main+1, rev, e.sized, e.key, r.sizeBytes())
 	if w.record {
 		w.addEvent(e, nil, old)
 	}
@@ -319,10 +403,13 @@ func (w *Writer) DeleteRange(
 ) (deleted int64, prevs []*mvccpb.KeyValue, err error) {
 	w.s.counts.deletes.Add(1)
 	p := plan{cache: w.s.cache, readers: w.s.readers, from: w.s.db.Reader, unwritten: w.s.unwritten}
-	w.s.live.ascend(intervalOf(key, end), func(e *entry) bool {
+	w.ascend(key, end, prev, func(e *entry) bool {
 		p.matches = append(p.matches, match{e, e.revision()})
 		return true
 	})
+	if w.err != nil {
+		return 0, nil, w.err
+	}
 	if prev && len(p.matches) > 0 {
 		if prevs, err = p.fetch(context.Background()); err != nil {
 			return 0, nil, err
@@ -357,6 +444,7 @@ func (w *Writer) ResetHash(parts ...[]byte) {
 // supersede records that e is replaced by a newer revision of its key.
 func (w *Writer) supersede(e *entry, at int64) {
 	w.s.superseded.add(at, e.revision(), e.sized, e.key, e.sizeBytes())
+	w.s.currentBytes -= e.sizeBytes()
 	if e.main > w.written {
 		// The record is not in Pebble yet, so keep it for this Writer, which is its only possible
 		// reader.
@@ -419,12 +507,4 @@ func (w *Writer) Compact(rev int64) error {
 	binary.BigEndian.PutUint64(b[:], uint64(rev))
 	m.roll([]byte("compact"), b[:])
 	return nil
-}
-
-// Recount corrects the logical size of a State with a partial index after a compaction at the
-// latest revision; see Collector.
-func (w *Writer) Recount() {
-	if w.s.unindexed != nil {
-		w.s.meta.bytes = w.s.unindexed.sizeBytes + w.s.live.sizeBytes()
-	}
 }

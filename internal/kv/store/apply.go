@@ -74,6 +74,9 @@ func (s *Store) applyBatch(g *generation, call *applyCall) error {
 	if err := s.awaitWritable(g); err != nil {
 		return err
 	}
+	if err := g.state.KeepUp(); err != nil {
+		return s.checkApply(g, err)
+	}
 	commands, sizeBytes := estimateBatch(call.rest[:min(call.expected, len(call.rest))])
 	batch := g.db.NewBatchWithSize(sizeBytes, maxRetainedBatchBytes)
 	defer batch.Close()
@@ -237,7 +240,7 @@ func (s *Store) publish(g *generation, a *applier, b *committedBatch) {
 	if a.compacted || s.opts.Deterministic {
 		s.pruner.trigger(g)
 	}
-	s.summarizer.trigger(g)
+	s.indexer.trigger(g)
 }
 
 // announceTables acts on the tables that a batch has changed, once they are published.

@@ -9,7 +9,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -129,11 +128,10 @@ func BenchmarkOpen1M(b *testing.B) {
 	}
 	mustFlush(b, s)
 	mustClose(b, s)
-	inPlace, partial := parallel, parallel
-	inPlace.IndexBuildBytes, partial.NeededKeys = 64<<20, command.NewKeySet()
-	for name, opts := range map[string]Options{
-		"parallel": parallel, "in-place": inPlace, "partial": partial,
-	} {
+	onDisk := parallel
+	onDisk.IndexBuildBytes = 64 << 20
+	for _, opts := range []Options{parallel, onDisk} { // the second leaves a disk index
+		name := map[bool]string{false: "in-memory", true: "on-disk"}[opts.IndexBuildBytes > 0]
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {

@@ -61,6 +61,14 @@ func (c *caches) ResizeCaches(valueBytes, blockBytes int64) {
 	g.blocks.resize(blockBytes)
 }
 
+// ResizeIndex changes Options.IndexBytes, until a snapshot is installed. It never waits for the
+// disk.
+func (c *caches) ResizeIndex(sizeBytes int64) {
+	g := c.db.generation()
+	defer c.db.release(g)
+	g.state.ResizeIndex(sizeBytes)
+}
+
 // ValueCacheMisses returns the number of small values that requests have read from Pebble.
 // It restarts from zero when a snapshot is installed.
 func (c *caches) ValueCacheMisses() uint64 {
@@ -93,17 +101,6 @@ func (c *caches) IndexBytes() int64 {
 	g := c.db.generation()
 	defer c.db.release(g)
 	return g.state.IndexBytes()
-}
-
-// IndexPressureBytes returns the memory of the key index that can justify a compaction. Once the
-// index of the history can move to disk, a compaction frees only what has stayed in memory.
-func (c *caches) IndexPressureBytes() int64 {
-	g := c.db.generation()
-	defer c.db.release(g)
-	if c.db.level.Load() < summaryLevel {
-		return g.state.IndexBytes()
-	}
-	return g.state.HistoryIndexBytes()
 }
 
 // DropValueCache empties the value cache; see mvcc.State. It does nothing after Close.

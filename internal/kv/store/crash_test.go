@@ -28,7 +28,7 @@ func TestR1StateIsAPrefixAfterACrash(t *testing.T) {
 			mem := vfs.NewCrashableMem()
 			opts := testOptions(mem)
 			opts.SummaryBytes, opts.verify = 64<<10, seed%2 == 0
-			opts.HistoryIndexBytes = 200
+			opts.IndexBytes = 2000
 			s := mustCreate(t, opts)
 			defer mustClose(t, s)
 			want := map[group.Index]string{1: dump(t, s)}
@@ -146,7 +146,7 @@ func TestR1CrashAtEachOperation(t *testing.T) {
 	}
 	c := newCutter(t, 1)
 	opts := testOptions(c.FS())
-	opts.SummaryBytes, opts.HistoryIndexBytes = 64<<10, 200
+	opts.SummaryBytes, opts.IndexBytes = 64<<10, 2000
 	s := mustCreate(t, opts)
 	twice := c.SetTwice(32, verify)
 	script(s, func() {

@@ -193,8 +193,8 @@ func Open(opts Options) (*Store, error) {
 	s.setCurrent(g, pos)
 	s.rejections.since = pos.Index + 1
 	if !opts.Deterministic {
-		s.running.Go(s.summarizer.run)
-		s.summarizer.trigger(g)
+		s.running.Go(s.indexer.run)
+		s.indexer.trigger(g)
 		compacted := s.CompactRevision()
 		s.running.Go(func() { s.pruner.run(compacted) })
 		s.pruner.trigger(g)
@@ -317,18 +317,15 @@ func (g *generation) load(o Options, keys *mvcc.Collector) (group.Position, erro
 	if err != nil {
 		return pos, err
 	}
-	if keys == nil && o.NeededKeys != nil {
-		keys = &mvcc.Collector{NeededKeys: o.NeededKeys}
-		if err := keys.AddAll(g.db); err != nil {
-			return pos, err
-		}
-	}
 	opts := mvcc.Options{
 		ValueCacheBytes: o.ValueCacheBytes, Collector: keys, OnIndexBuild: o.OnIndexBuild,
 		OnLoadProgress: o.OnLoadProgress, BuildBytes: o.IndexBuildBytes,
-		SummaryBytes: o.SummaryBytes, Verify: o.verify, HistoryIndexBytes: o.HistoryIndexBytes,
-		MaySpill: !o.readOnly && g.tables().level.load() >= summaryLevel,
-		Leased:   func(key string, id int64) { g.leases.Move(key, 0, lease.ID(id)) },
+		SummaryBytes: o.SummaryBytes, Verify: o.verify, IndexBytes: o.IndexBytes,
+		ReadOnly: o.readOnly,
+		OnRebuild: func(cause error) {
+			o.Logger.Info("rebuilding the key index on disk; the keys are not affected", "cause", cause)
+		},
+		Leased: func(key string, id int64) { g.leases.Move(key, 0, lease.ID(id)) },
 	}
 	if !o.Deterministic {
 		opts.Readers = min(runtime.GOMAXPROCS(0), maxRangeReaders)

@@ -20,7 +20,7 @@
 //
 // # Goroutines
 //
-// Between Open and Close, pruner.run deletes compacted revisions and summarizer.run writes key
+// Between Open and Close, pruner.run deletes compacted revisions and indexer.run writes key
 // summaries. With Options.Deterministic, neither is started and Apply does their work in steps.
 // upkeep.run runs if Options.OnDamage is set. Pebble runs its own goroutines.
 package store

@@ -24,6 +24,7 @@ type DryRun struct {
 // OpenDryRun opens the database in opts.Dir read-only. The directory must not be open elsewhere.
 func OpenDryRun(opts Options) (*DryRun, error) {
 	opts = opts.withDefaults()
+	opts.readOnly = true
 	db, err := opts.openReadOnly()
 	if err != nil {
 		return nil, err

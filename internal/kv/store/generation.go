@@ -52,8 +52,6 @@ type generation struct {
 	flushed atomic.Bool   // a flush has completed, so durable must be read again
 	retired atomic.Bool   // replaced by a snapshot; the files are deleted after the last release
 	once    sync.Once     // guards closeGeneration
-	// unloaded is set while Install frees the key index. The channel is closed when Install ends.
-	unloaded atomic.Pointer[chan struct{}]
 	// durableMu makes callers of DurableIndex wait for the one that reads durable again.
 	durableMu sync.Mutex
 
@@ -66,7 +64,7 @@ type generation struct {
 func (g *generation) tables() *tables { return g.published.Load() }
 
 // generation returns the current open database, which the caller must release. After Close, its
-// Pebble database must not be used. Its key index may be empty; reads of keys use acquireOpen.
+// Pebble database must not be used.
 func (d *database) generation() *generation {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
@@ -83,6 +81,19 @@ func (d *database) acquireDatabase() (*generation, error) {
 	}
 	d.current.refs.Add(1)
 	return d.current, nil
+}
+
+// acquireOpen is like acquireDatabase, but rejects a database that has failed.
+func (d *database) acquireOpen() (*generation, error) {
+	g, err := d.acquireDatabase()
+	if err != nil {
+		return nil, err
+	}
+	if err := g.damage.failed(); err != nil {
+		d.release(g)
+		return nil, err
+	}
+	return g, nil
 }
 
 // Readers returns the number of reads in progress.

@@ -57,16 +57,7 @@ func (s *Store) replace(
 	if err := s.markIfCorrupt(old); err != nil {
 		return err
 	}
-	replaced := s.unloadIndex(keys)
 	next, err := s.switchTo(name, keys, catchUp)
-	if replaced != nil {
-		// Without its index, the old database cannot apply entries.
-		if close(replaced); err != nil && catchUp != nil {
-			err = s.checkApply(old, asDamage(err))
-		} else if err != nil {
-			s.opts.Fatal(err)
-		}
-	}
 	if err != nil {
 		return err
 	}
@@ -86,7 +77,7 @@ func (s *Store) replace(
 	old.retired.Store(true)
 	s.release(old)
 	s.pruner.trigger(next)
-	s.summarizer.trigger(next)
+	s.indexer.trigger(next)
 	return nil
 }
 
@@ -94,7 +85,9 @@ func (s *Store) replace(
 func (s *Store) switchTo(
 	name string, keys *mvcc.Collector, catchUp func(group.StateMachine) error,
 ) (*generation, error) {
-	next, pos, err := s.openGeneration(s.opts, name, keys)
+	opts := s.opts
+	opts.IndexBuildBytes = s.stager.buildBytes()
+	next, pos, err := s.openGeneration(opts, name, keys)
 	if err != nil {
 		return nil, err
 	}

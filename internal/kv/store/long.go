@@ -30,10 +30,8 @@ func (g *generation) countKeys(o command.Operation) (n int) {
 		case command.Revoked:
 			n += g.leases.KeyCount(k.Lease)
 		default:
-			n += g.state.Count(k.Key, k.End)
-			if len(k.End) > 0 && g.state.NeedsDiskIndex(k.Revision) {
-				n += DefaultLongKeys + 1 // the keys that were deleted since then are unknown
-			}
+			keys, _ := g.state.Work(k.Key, k.End, k.Revision) // applying reports the error
+			n += keys
 		}
 	})
 	return n

@@ -35,7 +35,6 @@ func (s *Store) ResetAsNewCluster(
 	if bump > 0 {
 		w.BumpRevision(bump)
 		err = w.Compact(w.Revision())
-		w.Recount()
 	}
 	end := []byte(metaRemoved[:len(metaRemoved)-1] + "0") // '0' follows '/' in ASCII
 	err = errors.Join(

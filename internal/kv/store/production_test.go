@@ -45,7 +45,7 @@ func TestProductionStorage(t *testing.T) {
 			for range 200 {
 				r.step()
 			}
-			r.checkPartialIndex()
+			r.checkSmallIndex()
 		})
 	}
 	t.Log(reached)
@@ -142,17 +142,17 @@ func (r *storageRun) options() Options {
 	})
 	return Options{
 		FS: descriptorFS{r.disk}, Dir: testDir, Now: time.Now, SlowApply: time.Hour,
-		Sleep:             func(d time.Duration) { <-time.After(min(d, time.Millisecond)) },
-		PruneUrgently:     func() bool { return true },
-		MemTableBytes:     oneOf[uint64](r.rng, 64<<10, 256<<10, 4<<20),
-		BlockCacheBytes:   oneOf[int64](r.rng, 1, 1<<20),
-		ValueCacheBytes:   oneOf[int64](r.rng, 1, 16<<10, 0),
-		LongKeys:          oneOf(r.rng, 1, 0),
-		IndexBuildBytes:   oneOf[int64](r.rng, 0, 0, 1, 64<<10),
-		HistoryIndexBytes: oneOf[int64](r.rng, 0, 2000, 64<<10),
-		SummaryBytes:      oneOf[int64](r.rng, 4<<10, 64<<10, 0),
-		OnDamage:          func() {},
-		OnCorruptOpen:     func(error, group.Configuration) error { return nil },
+		Sleep:           func(d time.Duration) { <-time.After(min(d, time.Millisecond)) },
+		PruneUrgently:   func() bool { return true },
+		MemTableBytes:   oneOf[uint64](r.rng, 64<<10, 256<<10, 4<<20),
+		BlockCacheBytes: oneOf[int64](r.rng, 1, 1<<20),
+		ValueCacheBytes: oneOf[int64](r.rng, 1, 16<<10, 0),
+		LongKeys:        oneOf(r.rng, 1, 0),
+		IndexBuildBytes: oneOf[int64](r.rng, 0, 0, 1, 64<<10),
+		IndexBytes:      oneOf[int64](r.rng, 0, 8000, 64<<10),
+		SummaryBytes:    oneOf[int64](r.rng, 4<<10, 64<<10, 0),
+		OnDamage:        func() {},
+		OnCorruptOpen:   func(error, group.Configuration) error { return nil },
 	}
 }
 
@@ -288,7 +288,7 @@ func (r *storageRun) loadBulk() {
 
 func (r *storageRun) roomyOptions() Options {
 	o := r.options()
-	o.MemTableBytes, o.IndexBuildBytes, o.HistoryIndexBytes = 0, 0, 0
+	o.MemTableBytes, o.IndexBuildBytes, o.IndexBytes = 0, 0, 0
 	return o
 }
 
@@ -316,8 +316,7 @@ func (r *storageRun) catchUp(s group.StateMachine) error {
 func (r *storageRun) compareTotals(s *Store) {
 	r.t.Helper()
 	totals := func(s *Store) string { return fmt.Sprint(s.Revision(), s.Keys(), s.Hash()) }
-	if totals(s) != totals(r.peer) ||
-		s.opts.NeededKeys == nil && s.SizeBytes() != r.peer.SizeBytes() {
+	if totals(s) != totals(r.peer) || s.SizeBytes() != r.peer.SizeBytes() {
 		r.must(fmt.Errorf("got %s and %d bytes, want %s and %d bytes", totals(s), s.SizeBytes(),
 			totals(r.peer), r.peer.SizeBytes()))
 	}
@@ -454,13 +453,8 @@ func (r *storageRun) checkSalvage() {
 	}
 }
 
-type neededKeys map[string]bool
-
-func (n neededKeys) Has(key []byte) bool { return n[string(key)] }
-func (n neededKeys) Add(key []byte)      { n[string(key)] = true }
-
-// checkPartialIndex opens the database as a restore does.
-func (r *storageRun) checkPartialIndex() {
+// checkSmallIndex opens the database with little memory, as the test of a backup does.
+func (r *storageRun) checkSmallIndex() {
 	if r.corrupted {
 		r.repair()
 	}
@@ -468,7 +462,7 @@ func (r *storageRun) checkPartialIndex() {
 	key, value := r.key(), []byte("last")
 	r.crash(func() Options {
 		o := r.options()
-		o.NeededKeys = neededKeys{key: true}
+		o.IndexBytes, o.IndexBuildBytes = 4000, 8000
 		return o
 	})
 	r.apply(commands(r.t, r.put(key, value)))

@@ -51,10 +51,10 @@ type PruneStep struct {
 
 // pruner removes compacted revisions in the background, and reclaims their disk space.
 type pruner struct {
-	db         *database
-	summarizer *summarizer
-	due        chan struct{} // wakes run
-	awaited    chan struct{} // ends a pause of run
+	db      *database
+	indexer *indexer
+	due     chan struct{} // wakes run
+	awaited chan struct{} // ends a pause of run
 	// waiters counts the calls of AwaitPruning.
 	waiters atomic.Int32
 	// reclaimAbandoned is set until the pruning goroutine takes over from a canceled Reclaim.
@@ -108,7 +108,7 @@ func (p *pruner) run(reported int64) {
 			compacted := g.state.CompactRevision()
 			step := PruneStep{Revisions: int(g.state.Counts().Pruned - pruned), Took: took}
 			if !more {
-				p.summarizer.trigger(g) // pruning postpones mvcc.State.Spill
+				p.indexer.trigger(g) // pruning postpones mvcc.State.Spill
 			}
 			p.db.release(g)
 			if g.damage.halted.Load() != nil {
@@ -210,8 +210,25 @@ func (p *pruner) Reclaim(ctx context.Context) (err error) {
 	defer p.db.endRead(g, &err)
 	g.monitor.pacer.addWaiters(1)
 	defer g.monitor.pacer.addWaiters(-1)
+	if err := p.purgeIndex(ctx, g); err != nil {
+		return err
+	}
 	from, to := mvcc.DerivedRecords()
 	return cmp.Or(p.mergeCompacted(ctx, g), p.merge(ctx, g, from, to))
+}
+
+// purgeIndex removes the compacted revisions from the disk index. If ctx ends first, the indexer
+// completes the merge.
+func (p *pruner) purgeIndex(ctx context.Context, g *generation) error {
+	defer p.indexer.trigger(g)
+	// Under constant writes, there is always more work, and soon another compaction.
+	for at := g.state.CompactRevision(); !p.db.isClosed(); {
+		more, err := g.state.Purge(at)
+		if err := cmp.Or(err, context.Cause(ctx)); !more || err != nil {
+			return err
+		}
+	}
+	return ErrClosed
 }
 
 // mergeCompacted merges the deletions of compacted revisions with the tables that hold them.

@@ -49,7 +49,8 @@ func (s *Store) ApplyQuick(entries []group.Entry, pos group.Position) (bool, err
 func (s *Store) mayWaitForDisk() bool {
 	g := s.generation()
 	defer s.release(g)
-	return g.monitor.stall.mayWait()
+	// A deterministic store has no other goroutine that could wait instead.
+	return g.monitor.stall.mayWait() || g.state.UsesDiskIndex() && !s.opts.Deterministic
 }
 
 // isQuick reports whether an operation is cheap enough for the goroutine that sends heartbeats. A

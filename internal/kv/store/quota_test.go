@@ -221,23 +221,20 @@ func TestQuotasAgainstNaiveCount(t *testing.T) {
 }
 
 // TestQuotasAgreeAcrossMembers applies the same log entry by entry, on the quick path, in one call,
-// and after a snapshot with an index of only the needed keys, as a restore does.
+// and after a snapshot whose keys are indexed on disk.
 func TestQuotasAgreeAcrossMembers(t *testing.T) {
 	for seed := range scale(12) {
 		rng := rand.New(rand.NewPCG(seed, 3))
 		single, quick, batched := upgradedStore(t), upgradedStore(t), upgradedStore(t)
 		opts := testOptions(vfs.NewMem())
-		keys := command.NewKeySet()
-		opts.NeededKeys = keys
+		opts.IndexBytes, opts.IndexBuildBytes = 1, 1
 		restored := mustCreate(t, opts)
 		var log []group.Entry
 		const entries, snapshotAt = 60, 54
 		for i := range entries {
 			e := group.Entry{Index: single.Position().Index + group.Index(i+1), Term: 1}
 			e.Commands = commands(t, randomTenantRequest(rng))
-			if log = append(log, e); i >= snapshotAt {
-				keys.AddCommand(e.Commands[0])
-			}
+			log = append(log, e)
 		}
 		for i, e := range log {
 			if i == snapshotAt {

@@ -17,8 +17,7 @@ import (
 const (
 	// metaQuota is a key prefix, followed by the prefix of a quota. The value is five varints: the
 	// ID, the two limits, and the number and size of the keys. A sixth holds Quota.initialBytes,
-	// unless that is 0. The usage is stored because a restore replays the log without a full key
-	// index; see Options.NeededKeys.
+	// unless that is 0. The usage is stored because counting it would visit every key.
 	metaQuota    = "mquota/"
 	metaQuotaEnd = "mquota0"
 	// MaxQuotas limits the number of prefix quotas.

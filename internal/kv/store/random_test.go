@@ -54,7 +54,7 @@ func newScript(t *testing.T, d draws) *script {
 	for i := range s.stores {
 		s.opts[i] = testOptions(vfs.NewMem())
 		s.opts[i].LongKeys = []int{1, -1}[i] // the follower always uses BeginLong
-		s.opts[i].HistoryIndexBytes = []int64{1, 500, 0}[d.IntN(3)]
+		s.opts[i].IndexBytes = []int64{1, 4000, 0}[d.IntN(3)]
 		s.stores[i] = mustCreate(t, s.opts[i])
 	}
 	if d.IntN(3) > 0 {

@@ -57,9 +57,6 @@ func (r *keyReader) RangeInMemory(req *pb.RangeRequest) *pb.RangeResponse {
 		return nil
 	}
 	defer r.db.release(g)
-	if g.unloaded.Load() != nil {
-		return nil
-	}
 	if res := g.state.RangeInMemory(req); res != nil && g.damage.failed() == nil {
 		return rangeResponse(res)
 	}
@@ -364,17 +361,13 @@ func (r *keyReader) Deleted(q mvcc.DeletedRequest) (_ mvcc.DeletedKeys, err erro
 	return g.state.Deleted(q)
 }
 
-// SmallRangeBytes calls mvcc.State.SmallRangeBytes. It does not wait for an index that is being
-// built; ok is false instead.
+// SmallRangeBytes calls mvcc.State.SmallRangeBytes.
 func (r *keyReader) SmallRangeBytes(key, end []byte, maxBytes int64) (size int64, ok bool) {
 	g, err := r.db.acquireDatabase()
 	if err != nil {
 		return 0, false
 	}
 	defer r.db.release(g)
-	if g.unloaded.Load() != nil {
-		return 0, false
-	}
 	return g.state.SmallRangeBytes(key, end, maxBytes)
 }
 

@@ -8,26 +8,35 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/uncached"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// Recheck ends the Damage if it was a read error that has passed, and otherwise returns an error.
-// A storage array can fail the reads of all members at once, so that no peer has a better copy.
+// Recheck ends the Damage if that needs no peer, and otherwise returns an error. There are two
+// cases:
 //
-// A failed Apply leaves the files intact, but not the key index. Recheck then passes a snapshot of
-// the database itself to repair, which must stage it and call Repair.
+//   - A read error has passed. A storage array can fail the reads of all members at once, so that
+//     no peer has a better copy.
+//   - Only the disk index is corrupt. It can be rebuilt from the records.
+//
+// In the second case, and after a failed Apply, the records are intact but not the key index.
+// Recheck then passes a snapshot of the database itself to repair, which must stage it and call
+// Repair.
 func (s *scrubber) Recheck(repair func(group.Position, io.Reader) error) error {
 	g, err := s.db.acquireDatabase()
 	if err != nil {
 		return err
 	}
 	d := g.damage
-	if err = s.verifyAgain(g); err != nil {
-		s.db.release(g)
-		return err
+	onlyIndex := s.isInDiskIndex(g, d.load().Err)
+	if !onlyIndex {
+		if err = s.verifyAgain(g); err != nil {
+			s.db.release(g)
+			return err
+		}
 	}
-	if !g.placeholder && d.halted.Load() == nil {
+	if !onlyIndex && !g.placeholder && d.halted.Load() == nil {
 		d.scrubbed.Store(nil)
 		d.read.Store(nil)
 		g.monitor.stall.corruption.Store(nil)
@@ -50,6 +59,27 @@ func (s *scrubber) Recheck(repair func(group.Position, io.Reader) error) error {
 		w.CloseWithError(errors.Join(err, view.Close()))
 	})
 	return repair(pos, r)
+}
+
+// isInDiskIndex reports whether cause is corruption of the disk index, or of a table that holds
+// nothing else. Copying the database finds any further corruption.
+func (s *scrubber) isInDiskIndex(g *generation, cause error) bool {
+	file, named := errors.AsType[*fileError](cause)
+	if !named {
+		return errors.Is(cause, mvcc.ErrCorruptIndex)
+	}
+	db := g.db
+	if g.placeholder {
+		var err error
+		if db, err = s.db.opts.openReadOnly(); err != nil {
+			return false
+		}
+		defer db.Close()
+	}
+	tables, _ := tablesOf(s.db.opts, db, g.name) // never fails
+	return slices.ContainsFunc(tables, func(t table) bool {
+		return t.path == file.path && mvcc.IsDiskIndex(t.keys.First) && mvcc.IsDiskIndex(t.keys.Last)
+	})
 }
 
 // verifyAgain returns nil if the damage of g is a read error that no longer occurs. It begins with

@@ -10,11 +10,12 @@ import (
 	"io"
 	"slices"
 
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// A snapshot stream contains the whole database:
+// A snapshot stream contains the whole database, except for the disk index:
 //
 //	header:   "kvorst02" | position length, 4 bytes | position | disk size, 8 bytes |
 //	          CRC-32C of the preceding bytes, 4 bytes
@@ -107,22 +108,29 @@ func (v *stateView) check(err error) error { return v.db.checkRead(v.g, err) }
 func (v *stateView) WriteTo(to io.Writer) (int64, error) {
 	w := &streamWriter{to: to}
 	w.header(v.pos, v.diskBytes)
-	it, err := v.snap.NewIter(pebbledb.Bounds{})
+	from, end := mvcc.DiskIndexRecords()
+	for _, keys := range []pebbledb.Bounds{{Upper: from}, {Lower: end}} {
+		if err := v.writeRecords(w, keys); err != nil {
+			return w.written, v.check(err)
+		}
+	}
+	w.end()
+	return w.written, w.err
+}
+
+func (v *stateView) writeRecords(w *streamWriter, keys pebbledb.Bounds) error {
+	it, err := v.snap.NewIter(keys)
 	if err != nil {
-		return w.written, err
+		return err
 	}
 	for ok := it.First(); ok && w.err == nil; ok = it.Next() {
 		value, err := it.ValueAndErr()
 		if err != nil {
-			return w.written, v.check(errors.Join(err, it.Close()))
+			return errors.Join(err, it.Close())
 		}
 		w.record(it.Key(), value)
 	}
-	if err := it.Close(); err != nil {
-		return w.written, v.check(err)
-	}
-	w.end()
-	return w.written, w.err
+	return it.Close()
 }
 
 // streamWriter encodes a snapshot stream. After the first error, it discards all writes.

@@ -119,7 +119,7 @@ func (s *stager) receive(name string, pos group.Position, from io.Reader) (*mvcc
 		return nil, err
 	}
 	w := newTableWriter(s.db.opts, s.db.opts.join(name), pebbledb.Unwrap(db).TableFormat())
-	keys := s.newCollector()
+	keys := &mvcc.Collector{MaxBytes: s.buildBytes()}
 	err = receiveInto(w, r, keys)
 	if err == nil {
 		err = pebbledb.Unwrap(db).Ingest(context.Background(), w.paths)
@@ -135,6 +135,18 @@ func (s *stager) receive(name string, pos group.Position, from io.Reader) (*mvcc
 		return nil, fmt.Errorf("failed to write the received snapshot: %w", err)
 	}
 	return keys, s.db.opts.syncDir()
+}
+
+// buildBytes returns the memory for building the index of a snapshot, or 0 for no limit. The current
+// index serves reads meanwhile.
+func (s *stager) buildBytes() int64 {
+	limit := s.db.opts.IndexBuildBytes
+	if limit == 0 {
+		return 0
+	}
+	g := s.db.generation()
+	defer s.db.release(g)
+	return max(limit-g.state.IndexBytes(), limit/2, 1)
 }
 
 // takeStaged returns the database that is staged at pos, and its records if they are in memory.
@@ -189,6 +201,9 @@ func receiveInto(w *tableWriter, r *streamReader, keys *mvcc.Collector) error {
 			return w.finish()
 		}
 		err = r.each(chunk, func(key, value []byte) error {
+			if mvcc.IsDiskIndex(key) { // only older releases send it
+				return nil
+			}
 			if err := keys.Add(key, value); err != nil {
 				return r.malformed("%v", err)
 			}

@@ -50,10 +50,6 @@ type Options struct {
 	// StageSyncBytes is the number of bytes of a received snapshot after which they are written
 	// back to disk. 0 selects a default that suits a disk shared with the Raft log.
 	StageSyncBytes int
-	// NeededKeys, if set, must contain every key that the entries after Open or Install access.
-	// Other keys are then left out of the index to save memory. After those entries, the Store
-	// supports only Keys, HashAt, and ResetAsNewCluster, which needs a bump if there were any.
-	NeededKeys mvcc.KeySet
 	// Leases, if set, is notified of granted and revoked leases. It is called during Apply, before
 	// the changes become visible to readers.
 	Leases lease.Observer
@@ -68,10 +64,9 @@ type Options struct {
 	// OnIndexBuild, if set, is called with a memory estimate before all keys are read; see
 	// mvcc.Options.
 	OnIndexBuild func(bytes int) (done func())
-	// IndexBuildBytes is mvcc.Options.BuildBytes.
-	IndexBuildBytes int64
-	// HistoryIndexBytes is mvcc.Options.HistoryIndexBytes. It applies from feature level 2.
-	HistoryIndexBytes int64
+	// IndexBytes limits the memory of the key index, and IndexBuildBytes that for building it; see
+	// mvcc.Options. ResizeIndex changes the former.
+	IndexBytes, IndexBuildBytes int64
 	// SummaryBytes is mvcc.Options.SummaryBytes.
 	SummaryBytes int64
 	// Now, if set, is the clock that times each Apply call. The duration is used only for
@@ -82,7 +77,7 @@ type Options struct {
 	SlowApply time.Duration
 	Applied   func(entries int, took time.Duration)
 	// Sleep, if set together with Now, paces Pebble's compactions; see pacer. Both are then also
-	// called from Pebble's goroutines. Install uses Sleep to wait for reads; see unloadIndex.
+	// called from Pebble's goroutines.
 	Sleep func(time.Duration)
 	// Pruned, if set, is called after each pruning step.
 	Pruned func(PruneStep)
@@ -159,7 +154,7 @@ type Store struct {
 	pruner
 	scrubber
 	upkeep
-	summarizer summarizer
+	indexer indexer
 
 	observer Observer
 	tokens   Tokens
@@ -181,8 +176,8 @@ func newStore(opts Options) *Store {
 	s.metadataReader = metadataReader{db: db}
 	s.caches = caches{db: db}
 	s.stager = stager{db: db}
-	s.summarizer = summarizer{db: db, due: signal()}
-	s.pruner = pruner{db: db, summarizer: &s.summarizer, due: signal(), awaited: signal()}
+	s.indexer = indexer{db: db, due: signal()}
+	s.pruner = pruner{db: db, indexer: &s.indexer, due: signal(), awaited: signal()}
 	s.upkeep = upkeep{db: db, metadataChanged: signal(), written: signal()}
 	s.scrubber = scrubber{db: db, upkeep: &s.upkeep}
 	return s

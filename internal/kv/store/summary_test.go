@@ -91,28 +91,6 @@ func TestSnapshotIncludesSummaries(t *testing.T) {
 	}
 }
 
-func TestDiskIndexWaitsForTheFeatureLevel(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		opts := testOptions(vfs.NewMem())
-		opts.Deterministic, opts.HistoryIndexBytes, opts.IndexBuildBytes = false, 1, 1
-		s := mustCreate(t, opts)
-		mustApply(t, s, upgradeTo(s, summaryLevel-1), put("k", "1"), put("k", "2"), del("k"))
-		mustFlush(t, s)
-		mustClose(t, s)
-		s = mustOpen(t, opts)
-		defer mustClose(t, s)
-		if time.Sleep(time.Second); countDerived(t, s) != 0 {
-			t.Fatal("the disk index was written below its feature level")
-		}
-		mustApply(t, s, upgradeTo(s, summaryLevel))
-		time.Sleep(time.Second)
-		if kv, err := s.Previous([]byte("k"), 2); string(kv.GetValue()) != "1" ||
-			s.MemoryUse().Index != 0 {
-			t.Errorf("read %v (%v) with an index of %d bytes", kv, err, s.MemoryUse().Index)
-		}
-	})
-}
-
 // storeWithHistory returns a store with 5,000 keys at revision 2, which revision 3 deletes.
 func storeWithHistory(t *testing.T, opts Options) *Store {
 	s, txn := mustCreate(t, opts), new(pb.TxnRequest)
@@ -130,13 +108,12 @@ func storeWithHistory(t *testing.T, opts Options) *Store {
 // TestDeletedKeysOnDiskAreAccounted covers decisions that otherwise follow the keys in memory.
 func TestDeletedKeysOnDiskAreAccounted(t *testing.T) {
 	opts := testOptions(vfs.NewMem())
-	opts.HistoryIndexBytes = 64 << 10
+	opts.IndexBytes = 64 << 10
 	s := storeWithHistory(t, opts)
 	defer mustClose(t, s)
 	req := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: 2}
 	ctx := budget.NewContext(t.Context(), budget.New(100<<10).NewReservation(1))
-	err := s.RangeStream(ctx, req, func(*pb.RangeStreamResponse) error { return nil })
-	if !errors.Is(err, budget.ErrTooLarge) {
+	if _, err := s.Range(ctx, req); !errors.Is(err, budget.ErrTooLarge) {
 		t.Errorf("a list of keys that exceeds the budget returned %v", err)
 	}
 	txn := &pb.TxnRequest{
@@ -144,9 +121,6 @@ func TestDeletedKeysOnDiskAreAccounted(t *testing.T) {
 	}
 	if !s.isLong(s.current, []group.Entry{{Commands: commands(t, txn)}}) {
 		t.Error("a transaction would block all reads while it scans the disk index")
-	}
-	if n := s.IndexPressureBytes(); n != 0 {
-		t.Errorf("%d bytes justify a compaction that would free no memory", n)
 	}
 }
 
@@ -165,7 +139,7 @@ func TestFullDiskDuringOpenIsFatal(t *testing.T) {
 		return nil
 	}))
 	opts.Fatal = func(err error) { fatal.Store(errors.Is(err, syscall.ENOSPC)) }
-	opts.HistoryIndexBytes, opts.IndexBuildBytes, opts.MemTableBytes = 16<<10, 1, 64<<10
+	opts.IndexBytes, opts.IndexBuildBytes, opts.MemTableBytes = 16<<10, 1, 64<<10
 	if _, err := Open(opts); err == nil || !fatal.Load() {
 		t.Errorf("Open returned %v; Fatal was called: %t", err, fatal.Load())
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/storage/restore"
@@ -75,9 +74,7 @@ func (f *SnapshotFile) Describe(ctx context.Context) (e restore.Extent, err erro
 }
 
 // Load implements restore.Source.
-func (f *SnapshotFile) Load(
-	ctx context.Context, opts store.Options, _ bool,
-) (*restore.Loaded, error) {
+func (f *SnapshotFile) Load(ctx context.Context, opts store.Options) (*restore.Loaded, error) {
 	var features etcdsnap.Features
 	err := f.read(ctx, func(r *etcdsnap.Reader) (err error) {
 		if err := f.check(r, opts); err != nil {
@@ -90,9 +87,6 @@ func (f *SnapshotFile) Load(
 	})
 	if err != nil {
 		return nil, err
-	}
-	if len(features.Quotas) == 0 { // only their usage is counted from the index
-		opts.NeededKeys = command.NewKeySet()
 	}
 	l := &restore.Loaded{Outside: restore.Settings{Catalog: features.Catalog}}
 	l.Cluster, l.Outside.Autopilot = features.Cluster, features.Autopilot

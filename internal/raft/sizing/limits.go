@@ -37,6 +37,8 @@ type Limits struct {
 	// ValueCacheBytes, BlockCacheBytes and WatchCacheBytes are the sizes to which the caches may
 	// grow.
 	ValueCacheBytes, BlockCacheBytes, WatchCacheBytes int64
+	// IndexBytes limits the key indexes of all clusters together. It is 0 if there is no budget.
+	IndexBytes int64
 	// MemTableBytes is the size of a memtable. WriteBufferBytes limits all memtables together,
 	// including those that are waiting to be flushed.
 	MemTableBytes, WriteBufferBytes int64
@@ -93,6 +95,7 @@ func LimitsFor(totalBytes int64, maxRequestBytes int) Limits {
 	l.ValueCacheBytes = min(l.ValueCacheBytes, usable/8)
 	l.WatchCacheBytes = min(l.WatchCacheBytes, usable/16)
 	l.BlockCacheBytes = usable/4 - l.ValueCacheBytes - l.WatchCacheBytes
+	l.IndexBytes = usable / 4
 	l.MemTableBytes = min(l.MemTableBytes, usable/24)
 	l.WriteBufferBytes = min(l.WriteBufferBytes, usable/8)
 	l.QueueBytes = max(usable/12, least/2)

@@ -9,6 +9,8 @@ import (
 const (
 	// MinCacheBytes is the initial and the minimum size of each cache.
 	MinCacheBytes = 2 << 20
+	// minIndexBytes is the least memory for a key index. Less would make its runs on disk tiny.
+	minIndexBytes = 1 << 20
 	// manyValueMisses is the number of misses per sampleInterval at which the value cache and
 	// the block cache grow. That many reads from Pebble take about 3% of a core.
 	manyValueMisses = 500
@@ -73,6 +75,20 @@ func (c *Cluster) resizeCaches(s *cacheSizer) {
 	if s.pressure == Rejecting {
 		// Cached values keep their keys in memory after a compaction, and no write evicts them.
 		store.DropValueCache()
+	}
+}
+
+// resizeIndexesLocked divides the memory for key indexes. Each member may use what the others leave,
+// and at least an equal part. The rest of its index moves to disk.
+func (c *Controller) resizeIndexesLocked() {
+	total := c.Limits().IndexBytes
+	free := total
+	for m := range c.members {
+		free -= m.member.Store().IndexBytes()
+	}
+	for m := range c.members {
+		s := m.member.Store()
+		s.ResizeIndex(max(min(free+s.IndexBytes(), total), total/int64(len(c.members)), minIndexBytes))
 	}
 }
 

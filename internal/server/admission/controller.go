@@ -90,6 +90,7 @@ type Store interface {
 	Quotas() []store.Quota
 	Range(ctx context.Context, req *pb.RangeRequest) (*pb.RangeResponse, error)
 	ResizeCaches(valueBytes, blockBytes int64)
+	ResizeIndex(sizeBytes int64)
 	SampleHistory(n int) (keys []string, bytesEach int64, err error)
 	SizeBytes() int64
 	SmallRangeBytes(key, end []byte, maxBytes int64) (size int64, ok bool)

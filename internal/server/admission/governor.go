@@ -51,9 +51,9 @@ type Budgets struct {
 
 func (b Budgets) used() int64 { return b.Requests.Used() + b.Bodies.Used() + b.Responses.Used() }
 
-// governor keeps a process within its memory budget. The key index has no limit of its own, because
-// it must grow with the data, so the governor watches the total. Its methods are safe for
-// concurrent use, but only one goroutine may call update.
+// governor keeps a process within its memory budget. The limits of the components add up to more,
+// and leases have none, so the governor watches the total. Its methods are safe for concurrent use,
+// but only one goroutine may call update.
 type governor struct {
 	limits  atomic.Pointer[sizing.Limits]
 	budgets Budgets

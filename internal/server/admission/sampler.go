@@ -51,6 +51,7 @@ func (c *Controller) sample() {
 		}
 		c.logPressure(before, c.update(used), used)
 		c.lendFreeMemory(used)
+		c.resizeIndexesLocked()
 	}
 	c.resizeCachesLocked()
 	now := time.Now()

@@ -63,7 +63,7 @@ func (a *Archiver) restoreAndCompare(ctx context.Context, fs *scratch.FS) (archi
 	}
 	opts := a.cfg.Scratch
 	opts.FS, opts.Fatal = fs, fs.Fail
-	state := restore.NewLeanState(opts)
+	state := restore.NewState(opts)
 	at, err := a.Restore(ctx, index, state, nil)
 	if err == nil {
 		at.Label, err = uint64(want.Revision), compare(ctx, state.Store(), want)

@@ -81,7 +81,6 @@ type Store interface {
 	Autopilot() store.Autopilot
 	FeatureLevel() uint64
 	HistoryBytes() int64
-	IndexPressureBytes() int64
 	MemberTable() store.MemberTable
 	PhysicalBytes() int64
 	Pruning() bool
@@ -283,6 +282,7 @@ func (p *Pilot) act(ctx context.Context, req *pb.InternalRaftRequest, c command.
 func (p *Pilot) ownReport() Report {
 	r := Report{
 		Damage: p.damage(), BudgetBytes: p.member.Admission.Limits().TotalBytes,
+		DiskIndex:  true,
 		QuotaBytes: p.member.Quota(), MachineBytes: budget.MachineMemory(os.DirFS("/")),
 		AutoQuota: p.enabled() && !p.cfg.FixedQuota,
 	}

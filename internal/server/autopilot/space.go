@@ -13,8 +13,8 @@ const (
 	// diskShare is the part of a disk that the quota may take. The rest is for the Raft log, a
 	// received snapshot, Pebble's compactions and kept files.
 	diskShare = 4
-	// memoryFactor is the quota as a multiple of the memory budget. Only the key index must fit in
-	// memory. A member without a budget counts 1/machineShare of the machine's memory.
+	// memoryFactor is the quota as a multiple of the memory budget, for a member that keeps all keys
+	// in memory. One without a budget counts 1/machineShare of the machine's memory.
 	memoryFactor = 2
 	machineShare = 4
 	// MinQuotaBytes is the lowest automatic quota.
@@ -41,6 +41,9 @@ type Report struct {
 	// BudgetBytes is the memory budget and MachineBytes the machine's memory. Each may be 0.
 	BudgetBytes  int64 `json:"budgetBytes"`
 	MachineBytes int64 `json:"machineBytes"`
+	// DiskIndex is set if the member moves keys that exceed its memory to disk. Releases up to 0.5.0
+	// do not.
+	DiskIndex bool `json:"diskIndex,omitempty"`
 	// QuotaBytes is the quota that the member enforces. It is negative if there is none.
 	QuotaBytes int64 `json:"quotaBytes"`
 	// AutoQuota is set if the member follows the automatic quota.
@@ -63,9 +66,11 @@ func QuotaFor(name string, r Report) (q Quota) {
 		}
 	}
 	lower("disk space", r.DiskBytes, r.DiskBytes/diskShare)
-	if r.BudgetBytes != 0 {
+	switch {
+	case r.DiskIndex && r.DiskBytes > 0: // memory does not limit its database
+	case r.BudgetBytes != 0:
 		lower("memory budget", r.BudgetBytes, r.BudgetBytes*memoryFactor)
-	} else {
+	default:
 		lower("memory", r.MachineBytes, r.MachineBytes/machineShare*memoryFactor)
 	}
 	return q

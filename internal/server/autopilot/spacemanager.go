@@ -24,17 +24,12 @@ const (
 	// quotaInterval is the interval at which the leader reviews the quota and the alarms. NOSPACE
 	// is cleared after two consecutive reviews have found space.
 	quotaInterval = 2 * time.Second
-	// History is halved while the key index takes more than 1/indexShare of the usable memory, at
-	// most once per indexInterval, and never to less than minIndexHistoryBytes.
-	indexShare           = 4
-	indexInterval        = 2 * time.Second
-	minIndexHistoryBytes = 1 << 20
 )
 
 // spaceManager keeps the database within its quota. It belongs to one goroutine.
 type spaceManager struct {
 	*Pilot
-	reviewed, indexChecked time.Time
+	reviewed time.Time
 	// hadSpace is set if the last review found both a NOSPACE alarm and enough space.
 	hadSpace bool
 	// tooSmall lists the members that could not hold the quota at the last review.
@@ -45,7 +40,6 @@ func (m *spaceManager) step(ctx context.Context) {
 	if !m.isReady() {
 		return
 	}
-	m.relieveMemory(ctx)
 	if m.member.Leadership().Role != replica.Leader {
 		m.hadSpace = false
 		m.setOutgrown(nil)
@@ -131,24 +125,6 @@ func (p *Pilot) MakeRoom(ctx context.Context, req proto.Message) error {
 		}
 	}
 	return nil
-}
-
-// relieveMemory compacts the history if the key index outgrows this member's memory budget. Below
-// feature level 2, it holds every revision, so small values fill the memory long before the quota.
-func (m *spaceManager) relieveMemory(ctx context.Context) {
-	limits := m.member.Admission.Limits()
-	if limits.TotalBytes == 0 || time.Since(m.indexChecked) < indexInterval {
-		return
-	}
-	m.indexChecked = time.Now()
-	usage, indexBytes := m.usage(0), m.store().IndexPressureBytes()
-	if indexBytes < limits.UsableBytes/indexShare || m.store().Pruning() ||
-		usage.HistoryBytes < max(2*minIndexHistoryBytes, usage.SizeBytes/indexShare) {
-		return
-	}
-	_, _ = m.compactKeeping(ctx, usage.HistoryBytes/2, fmt.Sprintf("the key index of member %s "+
-		"takes %s of its memory budget of %s", m.cfg.Name, budget.FormatSize(indexBytes),
-		budget.FormatSize(limits.TotalBytes))) // act has logged the error
 }
 
 // PruneUrgently reports whether compacted revisions should be removed from the index at the expense

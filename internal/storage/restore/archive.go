@@ -115,7 +115,7 @@ func (a *Archive) awaitsTarget(h *archive.History, end archive.Mark) bool {
 
 // Load implements Source. For an earlier point, it first restores the latest state to read its
 // settings.
-func (a *Archive) Load(ctx context.Context, opts store.Options, history bool) (*Loaded, error) {
+func (a *Archive) Load(ctx context.Context, opts store.Options) (*Loaded, error) {
 	c, err := archive.Load(ctx, a.Store)
 	if err != nil {
 		return nil, err
@@ -128,14 +128,14 @@ func (a *Archive) Load(ctx context.Context, opts store.Options, history bool) (*
 		}
 	}
 	unencrypted := archive.UnencryptedReads(a.Store)
-	l.Store, err = a.replay(ctx, opts, s.point, history)
+	l.Store, err = a.replay(ctx, opts, s.point)
 	if want := int64(a.Point.Label); want != 0 && s.point != a.Point {
 		if err == nil && l.Store.Revision() != want { // the last entries have no mark
 			err = errors.Join(errors.New("it has a later revision"), l.Store.Close())
 		}
 		if err != nil {
 			a.Latest, l.Warnings = false, append(l.Warnings, unknownChanges(err))
-			l.Store, err = a.replay(ctx, opts, a.Point, history)
+			l.Store, err = a.replay(ctx, opts, a.Point)
 		}
 	}
 	noState := errors.Is(err, archive.ErrNoSuchState) || errors.Is(err, errNoRevision)
@@ -173,7 +173,7 @@ func (a *Archive) cluster() uint64 {
 func (a *Archive) settingsAt(
 	ctx context.Context, opts store.Options, end archive.Mark,
 ) (Settings, error) {
-	s, err := a.replay(ctx, opts, archive.Point{Time: end.Time}, false)
+	s, err := a.replay(ctx, opts, archive.Point{Time: end.Time})
 	if err != nil {
 		return Settings{}, err
 	}
@@ -183,19 +183,15 @@ func (a *Archive) settingsAt(
 // replay replaces the contents of opts.Dir with the state at p. If a base snapshot is unusable, it
 // falls back to an earlier one.
 func (a *Archive) replay(
-	ctx context.Context, opts store.Options, p archive.Point, history bool,
+	ctx context.Context, opts store.Options, p archive.Point,
 ) (_ *store.Store, err error) {
 	state := NewState(opts)
 	attempt := func(from archive.Store) (*archive.Restored, error) {
 		if err := errors.Join(state.Close(), datadir.Clear(opts.FS, opts.Dir)); err != nil {
 			return nil, err
 		}
-		if state = NewState(opts); history { // its size needs a full index
-			return archive.Restore(ctx, from, p, state, a.Progress)
-		}
-		lean := NewLeanState(opts)
-		state = lean.State
-		return archive.Restore(ctx, from, p, lean, a.Progress)
+		state = NewState(opts)
+		return archive.Restore(ctx, from, p, state, a.Progress)
 	}
 	if a.Restored, err = archive.RestoreAround(a.Store, attempt); err == nil {
 		err = state.checkPoint(p)

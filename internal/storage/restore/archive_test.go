@@ -229,12 +229,3 @@ func TestChangesOfKeptValuesAreEmittedInPieces(t *testing.T) {
 	})
 }
 
-func TestLeanStateRejectsUnscannedEntries(t *testing.T) {
-	s := NewLeanState(options(vfs.NewMem(), "new"))
-	entries := []*raftpb.Entry{{Index: new(uint64(2))}, {Index: new(uint64(3))}}
-	must(t, s.Foresee(entries), s.check(entries))
-	entries = append(entries, &raftpb.Entry{Index: new(uint64(4))})
-	if err := s.Apply(entries); !errors.Is(err, errUnscannedEntry) {
-		t.Errorf("got %v", err)
-	}
-}

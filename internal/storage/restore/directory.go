@@ -40,7 +40,7 @@ func (d Directory) Describe(context.Context) (Extent, error) {
 
 // Load implements Source. It applies the entire Raft log to a copy. That includes entries that are
 // not known to be committed, because any of them may have been acknowledged.
-func (d Directory) Load(ctx context.Context, opts store.Options, _ bool) (*Loaded, error) {
+func (d Directory) Load(ctx context.Context, opts store.Options) (*Loaded, error) {
 	fs := opts.FS
 	scratch := fs.PathJoin(fs.PathDir(opts.Dir), datadir.RecoveryScratch)
 	defer func() { _ = fs.RemoveAll(scratch) }() // or the next recovery deletes it

@@ -22,9 +22,8 @@ type Source interface {
 	String() string
 	// Describe reads only metadata. It returns an error if Load would not find the data.
 	Describe(context.Context) (Extent, error)
-	// Load creates a database in the empty directory opts.Dir. Unless history is set, the result
-	// may have a partial index; see store.Options.NeededKeys.
-	Load(ctx context.Context, opts store.Options, history bool) (*Loaded, error)
+	// Load creates a database in the empty directory opts.Dir.
+	Load(ctx context.Context, opts store.Options) (*Loaded, error)
 }
 
 // Extent describes how far the data of a Source reaches.
@@ -132,7 +131,7 @@ func (j *Job) load(ctx context.Context, opts store.Options) (*Loaded, error) {
 	if err != nil {
 		return nil, err
 	}
-	l, err := j.Source.Load(ctx, opts, j.Revisions.keepsHistory())
+	l, err := j.Source.Load(ctx, opts)
 	if err != nil {
 		return nil, err
 	}

@@ -33,8 +33,6 @@ type Revisions struct {
 	Start int64
 }
 
-func (r Revisions) keepsHistory() bool { return r.Exact && r.Bump == 0 }
-
 // next returns the revision that follows a restored one. highest is the highest revision that
 // clients are known to have seen. The result moves in whole steps, so that members that are
 // restored separately agree on it although the old cluster still writes.

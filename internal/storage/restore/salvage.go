@@ -39,7 +39,7 @@ type Salvaged struct {
 }
 
 // Load implements Source.
-func (s Salvage) Load(ctx context.Context, opts store.Options, _ bool) (*Loaded, error) {
+func (s Salvage) Load(ctx context.Context, opts store.Options) (*Loaded, error) {
 	id, err := datadir.SalvageIdentity(opts.FS, s.Path, s.LogDir)
 	if err = errors.Join(err, opts.FS.RemoveAll(opts.Dir)); err != nil {
 		return nil, err

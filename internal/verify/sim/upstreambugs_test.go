@@ -55,10 +55,13 @@ var upstreamBugs = []upstreamBug{
 		`w.fallBehind(since, h.revision)
 		if BUG && w.announced && w.start > 0 { w.next = w.start }`,
 	}}},
-	// A watcher that catches up gets a change from both the disk index and the memory index.
+	// A watcher that catches up gets a change from both the disk index and the layer above it.
 	{name: "etcd-17247", patches: []patch{{
-		"internal/kv/mvcc/changes.go", "from = max(from, horizon+1)",
-		"if BUG { horizon-- }; from = max(from, horizon+1)",
+		"internal/kv/mvcc/changes.go", "for _, l := range s.layers() {",
+		`if n := len(s.disk.runs); BUG && n > 0 && c.from == s.disk.horizon {
+			_ = c.searchRun(s.source(), s.disk.runs[n-1])
+		}
+		for _, l := range s.layers() {`,
 	}}},
 	// A slow watcher skips the events that were compacted, instead of being canceled.
 	{name: "etcd-17529", patches: []patch{{
@@ -88,6 +91,9 @@ var upstreamBugs = []upstreamBug{
 	{name: "etcd-18089", patches: []patch{{
 		"internal/kv/mvcc/prune.go", "e.dead() && e.main < at:",
 		"e.dead() && (e.main < at || BUG && e.main == at):",
+	}, {
+		"internal/kv/keyrun/writer.go", "c.Deleted && c.Main < w.compacted && !c.Replaces",
+		"c.Deleted && (c.Main < w.compacted || BUG && c.Main == w.compacted) && !c.Replaces",
 	}}},
 	// Only the member that responds to a transaction notices that it reads a compacted revision.
 	{name: "etcd-18667", patches: []patch{{

@@ -214,12 +214,7 @@ func check(t *testing.T, s archive.Store, c *clientv3.Client, revision int64) {
 		t.Errorf("revision %d: restored %d keys at %d, want %d", revision, len(got.Kvs),
 			got.Header.Revision, len(want.Kvs))
 	}
-	// The hash is checked with a lean state, which keeps few keys in memory, as in kvorum restore.
-	lean := restore.NewLeanState(store.Options{FS: vfs.NewMem(), Dir: "state"})
-	defer lean.Close()
-	_, err = archive.Restore(t.Context(), s, archive.Point{Label: uint64(revision)}, lean, nil)
-	must(t, err)
-	hash, err := lean.Store().HashAt(t.Context(), revision, mvcc.HashRetained)
+	hash, err := state.Store().HashAt(t.Context(), revision, mvcc.HashRetained)
 	must(t, err)
 	theirs, err := c.HashKV(t.Context(), c.Endpoints()[0], revision)
 	must(t, err)

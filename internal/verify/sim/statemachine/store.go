@@ -66,7 +66,7 @@ func storeOptions(fs vfs.FS) store.Options {
 	return store.Options{
 		FS: fs, Dir: Dir, Deterministic: true, MemTableBytes: storeMemTableBytes, LongKeys: 1,
 		BlockCacheBytes: 1 << 20, SummaryBytes: 512, // a summary for every few records
-		HistoryIndexBytes: 1000, // all but a few revisions are in the disk index
+		IndexBytes: 4000, // all but a few keys and revisions are in the disk index
 	}
 }
 

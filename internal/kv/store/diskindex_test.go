@@ -1,0 +1,120 @@
+package store
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// storeWithDiskIndex returns a flushed store most of whose keys are indexed only on disk.
+func storeWithDiskIndex(t *testing.T, opts Options) *Store {
+	opts.IndexBytes, opts.IndexBuildBytes = 32<<10, 64<<10
+	s := mustCreate(t, opts)
+	for i := range 600 {
+		mustApply(t, s, put(fmt.Sprint("key", i), fmt.Sprint("value", i)))
+	}
+	mustFlush(t, s)
+	if !s.current.state.UsesDiskIndex() {
+		t.Fatal("the store has no disk index")
+	}
+	return s
+}
+
+// TestSnapshotsOmitTheDiskIndex covers both directions, because older releases send their own.
+func TestSnapshotsOmitTheDiskIndex(t *testing.T) {
+	s := storeWithDiskIndex(t, testOptions(vfs.NewMem()))
+	defer mustClose(t, s)
+	pos, stream := viewBytes(t, s)
+	var older bytes.Buffer
+	w := &streamWriter{to: &older}
+	w.header(pos, 0)
+	w.record([]byte("h"), []byte("the header of an older index"))
+	r := &streamReader{from: bufio.NewReader(bytes.NewReader(stream))}
+	_, _, err := r.header()
+	for chunk := []byte{}; err == nil && chunk != nil; {
+		if chunk, err = r.next(); err == nil {
+			err = r.each(chunk, func(key, value []byte) error {
+				if w.record(key, value); mvcc.IsDiskIndex(key) {
+					return fmt.Errorf("the snapshot has record %q", key)
+				}
+				return nil
+			})
+		}
+	}
+	w.end()
+	to := mustCreate(t, testOptions(vfs.NewMem()))
+	defer mustClose(t, to)
+	if err := errors.Join(err, to.Stage(pos, &older), to.Install(pos)); err != nil {
+		t.Fatal(err)
+	}
+	if n := countDerived(t, to); n != 0 || dump(t, to) != dump(t, s) {
+		t.Errorf("the receiver has %d derived records, or different data", n)
+	}
+}
+
+// TestCorruptDiskIndexIsRebuilt damages a store that has no peer.
+func TestCorruptDiskIndexIsRebuilt(t *testing.T) {
+	for _, during := range []string{"a scrub", "a read", "a write", "the start"} {
+		fs := disk.New(disk.Options{})
+		opts := tolerantOptions(fs)
+		opts.OnCorruptOpen = func(error, group.Configuration) error { return nil }
+		s := storeWithDiskIndex(t, opts)
+		want, g := dump(t, s), s.current
+		if during != "the start" {
+			mustClose(t, s) // empties the block cache
+			s = mustOpen(t, s.opts)
+			g = s.current
+		}
+		tables, _ := tablesOf(s.opts, g.db, g.name)
+		for _, table := range tables {
+			if mvcc.IsDiskIndex(table.keys.First) {
+				overwrite(t, fs, table.path)
+			}
+		}
+		s.ResizeCaches(0, 0)
+		switch during {
+		case "a scrub":
+			_ = s.Scrub(nil)
+		case "a read":
+			if _, err := s.Previous([]byte("key1"), 0); !errors.Is(err, ErrDamaged) {
+				t.Errorf("a read returned %v", err)
+			}
+		case "a write":
+			_ = s.Apply([]group.Entry{{Commands: commands(t, put("half", "applied"),
+				&pb.PutRequest{Key: []byte("key1")})}}, s.Position())
+		default:
+			mustClose(t, s)
+			s = mustOpen(t, s.opts)
+		}
+		if s.Damage().Err == nil {
+			t.Fatalf("%s does not find the corruption", during)
+		}
+		err := s.Recheck(func(pos group.Position, r io.Reader) error {
+			return errors.Join(s.Stage(pos, r),
+				s.Repair(pos, func(group.StateMachine) error { return nil }))
+		})
+		if err := errors.Join(err, s.Damage().Err, s.Failure()); err != nil || dump(t, s) != want {
+			t.Fatalf("after %s: %v, or different data", during, err)
+		}
+		mustClose(t, s)
+	}
+}
+
+// overwrite flips a bit in every block of a table's first half.
+func overwrite(t *testing.T, fs *disk.FS, path string) {
+	for at := 0; at < len(readFile(t, fs, path))/2; at += 500 {
+		if err := fs.FlipBit(path, 8*int64(at)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
