@@ -150,7 +150,10 @@ func requireDiskIndex(t *testing.T, dir string) {
 	db, err := pebble.Open(filepath.Join(state, name), &pebble.Options{ReadOnly: true})
 	must(t)(db, err)
 	defer db.Close()
-	_, value, err := db.Get([]byte("h"))
+	_, value, err := db.Get([]byte("jh"))
+	if err != nil {
+		_, value, err = db.Get([]byte("h")) // up to release 0.5.0
+	}
 	if err != nil {
 		t.Fatalf("the recorded member has no disk index: %v", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
@@ -68,6 +69,8 @@ type Observer interface {
 type Table struct {
 	mu   sync.RWMutex
 	rows map[ID]*row
+	// attachedBytes is the result of AttachedBytes.
+	attachedBytes atomic.Int64
 }
 
 type row struct {
@@ -154,6 +157,11 @@ func (t *Table) Put(l Lease) {
 func (t *Table) Delete(id ID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if r := t.rows[id]; r != nil {
+		for key := range r.keys {
+			t.attachedBytes.Add(-keyBytes(key))
+		}
+	}
 	delete(t.rows, id)
 }
 
@@ -164,14 +172,22 @@ func (t *Table) Move(key string, old, new ID) {
 	defer t.mu.Unlock()
 	if r := t.rows[old]; r != nil {
 		delete(r.keys, key)
+		t.attachedBytes.Add(-keyBytes(key))
 	}
 	if r := t.rows[new]; r != nil {
 		if r.keys == nil {
 			r.keys = make(map[string]struct{})
 		}
 		r.keys[key] = struct{}{}
+		t.attachedBytes.Add(keyBytes(key))
 	}
 }
+
+// keyBytes estimates the memory of a key that is attached to a lease.
+func keyBytes(key string) int64 { return int64(len(key)) + 50 }
+
+// AttachedBytes estimates the memory of the keys that are attached to leases.
+func (t *Table) AttachedBytes() int64 { return t.attachedBytes.Load() }
 
 // RecordPrefix is the prefix of the Pebble keys of lease records. It is followed by the lease ID as
 // 8 big-endian bytes.

@@ -57,7 +57,7 @@ func (s *State) Work(key, end []byte, revision int64) (keys int, err error) {
 	}
 	c, snapshot := s.pin()
 	defer snapshot.Close()
-	if revision > 0 && revision < c.disk.horizon {
+	if revision > 0 && revision < c.meta.revision {
 		return math.MaxInt32, nil // the keys that have been deleted since then are unknown
 	}
 	count, err := c.countAt(context.Background(), iv, c.meta.revision)

@@ -91,7 +91,7 @@ func (c *caches) MemoryUse() MemoryUse {
 	m := c.db.metrics(g)
 	values, _ := g.state.ValueCache()
 	return MemoryUse{
-		Index: g.state.IndexBytes(), ValueCache: values, BlockCache: m.blockCacheBytes,
+		Index: g.indexBytes(), ValueCache: values, BlockCache: m.blockCacheBytes,
 		MemTables: m.memTableBytes + m.zombieMemTableBytes,
 	}
 }
@@ -100,7 +100,14 @@ func (c *caches) MemoryUse() MemoryUse {
 func (c *caches) IndexBytes() int64 {
 	g := c.db.generation()
 	defer c.db.release(g)
-	return g.state.IndexBytes()
+	return g.indexBytes()
+}
+
+func (g *generation) indexBytes() int64 {
+	if !g.state.UsesDiskIndex() {
+		return g.state.IndexBytes() // the leases share its keys
+	}
+	return g.state.IndexBytes() + g.leases.AttachedBytes()
 }
 
 // DropValueCache empties the value cache; see mvcc.State. It does nothing after Close.

@@ -20,7 +20,7 @@ import (
 func storeWithDiskIndex(t *testing.T, opts Options) *Store {
 	opts.IndexBytes, opts.IndexBuildBytes = 32<<10, 64<<10
 	s := mustCreate(t, opts)
-	for i := range 600 {
+	for i := range 300 {
 		mustApply(t, s, put(fmt.Sprint("key", i), fmt.Sprint("value", i)))
 	}
 	mustFlush(t, s)
@@ -70,18 +70,16 @@ func TestCorruptDiskIndexIsRebuilt(t *testing.T) {
 		opts.OnCorruptOpen = func(error, group.Configuration) error { return nil }
 		s := storeWithDiskIndex(t, opts)
 		want, g := dump(t, s), s.current
-		if during != "the start" {
-			mustClose(t, s) // empties the block cache
-			s = mustOpen(t, s.opts)
-			g = s.current
-		}
-		tables, _ := tablesOf(s.opts, g.db, g.name)
-		for _, table := range tables {
-			if mvcc.IsDiskIndex(table.keys.First) {
-				overwrite(t, fs, table.path)
+		if during == "a scrub" || during == "the start" {
+			tables, _ := tablesOf(s.opts, g.db, g.name)
+			for _, table := range tables {
+				if mvcc.IsDiskIndex(table.keys.First) {
+					overwrite(t, fs, table.path)
+				}
 			}
+		} else if err := g.db.DeleteRange(mvcc.DiskIndexRecords()); err != nil { // even if cached
+			t.Fatal(err)
 		}
-		s.ResizeCaches(0, 0)
 		switch during {
 		case "a scrub":
 			_ = s.Scrub(nil)
@@ -116,5 +114,21 @@ func overwrite(t *testing.T, fs *disk.FS, path string) {
 		if err := fs.FlipBit(path, 8*int64(at)); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+// TestLeasedKeysCountAsMemory matters to an embedded member, which adds up its components.
+func TestLeasedKeysCountAsMemory(t *testing.T) {
+	s := storeWithDiskIndex(t, testOptions(vfs.NewMem()))
+	defer mustClose(t, s)
+	mustApply(t, s, &pb.LeaseGrantRequest{ID: 1, TTL: 60})
+	const keys, keyBytes = 100, 4000
+	for i := range keys {
+		mustApply(t, s, &pb.PutRequest{Key: fmt.Appendf(nil, "%*d", keyBytes, i), Lease: 1})
+	}
+	attached := s.IndexBytes()
+	mustApply(t, s, &pb.LeaseRevokeRequest{ID: 1})
+	if left := s.current.leases.AttachedBytes(); attached < keys*keyBytes || left != 0 {
+		t.Errorf("%d bytes with the lease, and %d after its revocation", attached, left)
 	}
 }

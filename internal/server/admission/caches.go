@@ -81,15 +81,18 @@ func (c *Cluster) resizeCaches(s *cacheSizer) {
 // resizeIndexesLocked divides the memory for key indexes. Each member may use what the others leave,
 // and at least an equal part. The rest of its index moves to disk.
 func (c *Controller) resizeIndexesLocked() {
-	total := c.Limits().IndexBytes
-	free := total
+	total, used := c.Limits().IndexBytes, int64(0)
 	for m := range c.members {
-		free -= m.member.Store().IndexBytes()
+		used += m.member.Store().IndexBytes()
 	}
 	for m := range c.members {
 		s := m.member.Store()
-		s.ResizeIndex(max(min(free+s.IndexBytes(), total), total/int64(len(c.members)), minIndexBytes))
+		s.ResizeIndex(indexShare(total, used-s.IndexBytes(), len(c.members)))
 	}
+}
+
+func indexShare(totalBytes, othersBytes int64, members int) int64 {
+	return max(totalBytes-max(othersBytes, 0), totalBytes/int64(members), minIndexBytes)
 }
 
 // cacheSizer distributes freeBytes among the caches.

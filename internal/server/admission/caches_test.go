@@ -50,3 +50,17 @@ func TestBlockCacheFollowsTheReads(t *testing.T) {
 		}
 	}
 }
+
+func TestIndexShare(t *testing.T) {
+	const mib = 1 << 20
+	for name, c := range map[string]struct{ othersMiB, members, wantMiB int64 }{
+		"alone":             {0, 1, 200},
+		"small neighbors":   {20, 10, 180},
+		"a large neighbor":  {195, 10, 20},
+		"very many tenants": {300, 1000, 1},
+	} {
+		if got := indexShare(200*mib, c.othersMiB*mib, int(c.members)); got != c.wantMiB*mib {
+			t.Errorf("%s: %d bytes, want %d MiB", name, got, c.wantMiB)
+		}
+	}
+}

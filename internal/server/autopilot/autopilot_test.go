@@ -160,6 +160,13 @@ func TestQuotaFor(t *testing.T) {
 	if q.Bytes != 1<<30 || !strings.Contains(q.Reason, "b has 512MiB of memory budget") {
 		t.Errorf("got %+v", q)
 	}
+	onDisk := Report{DiskBytes: 80 << 30, BudgetBytes: 512 << 20, DiskIndex: true}
+	if q := QuotaFor("b", onDisk); q.Bytes != 20<<30 {
+		t.Errorf("with a disk index: %+v", q)
+	}
+	if onDisk.DiskBytes = 0; QuotaFor("b", onDisk).Bytes != 1<<30 {
+		t.Error("a member whose disk is unknown has no limit")
+	}
 	if QuotaFor("c", Report{DiskBytes: 1}).Bytes != MinQuotaBytes ||
 		QuotaFor("unknown", Report{}).Bytes != 0 {
 		t.Error("a known quota must have the minimum, and an unknown one must be 0")

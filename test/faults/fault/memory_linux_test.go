@@ -35,12 +35,12 @@ type memoryLoad struct {
 }
 
 var (
-	manyKeys    = memoryLoad{"keys", 8, 20_000, true, putKeys(32, 1<<30), nil}
+	manyKeys    = memoryLoad{"keys", 8, 20_000, false, putKeys(32, 1<<30), nil}
 	largeValues = memoryLoad{"1 MiB values", 64, 300, false, putLargeValue, nil}
 	memoryLoads = []memoryLoad{
 		manyKeys,
 		{"history", 8, 20_000, false, putKeys(32, 1000), nil},
-		{"long keys", 8, 20_000, true, putKeys(4000, 1<<30), nil},
+		{"long keys", 8, 1000, false, putKeys(4000, 1<<30), nil},
 		{"leases", 512, 2_000_000, true, grantLease, nil},
 		largeValues,
 		{"stalled watchers", 8, 400, false, putLargeValue, stallWatcher},
@@ -191,7 +191,7 @@ func TestMemoryBudget(t *testing.T) {
 	test(largeValues, members)
 }
 
-// TestMemoryBudgetDuringSnapshot sends a snapshot to a member whose index fills its budget.
+// TestMemoryBudgetDuringSnapshot sends a snapshot to a member whose index exceeds its budget.
 func TestMemoryBudgetDuringSnapshot(t *testing.T) {
 	requireHeavy(t)
 	b := startTrial(t, harness.Config{Flags: append([]string{budgetFlag}, lagFlags...)})
@@ -200,7 +200,7 @@ func TestMemoryBudgetDuringSnapshot(t *testing.T) {
 	must(t, b.kill(victim))
 	ctx, cancel := context.WithTimeout(t.Context(), phaseMax)
 	defer cancel()
-	for deleted := 0; deleted < 100; { // a full member accepts deletes, which fill its Raft log
+	for deleted := 0; deleted < 100; { // these deletes fill the Raft log
 		_, err := b.kv(0).DeleteRange(ctx, &pb.DeleteRangeRequest{Key: largeValue()})
 		if err == nil {
 			deleted++

@@ -87,17 +87,21 @@ func fullQuota(d *drill) {
 	}
 }
 
-// fullMemory follows memory.md#memory-pressure after long keys have filled the root's index.
+// fullMemory follows memory.md#memory-pressure after long keys with a lease have filled the
+// root's memory. Other keys would move to disk.
 func fullMemory(d *drill) {
 	d.memoryBudget = "96MiB"
 	d.install()
+	lease, err := d.root.client.Grant(d.Ctx, 3600)
+	d.must(err)
 	batches, padding := 0, strings.Repeat("k", 8<<10)
 	prefix := func(batch int) string { return fmt.Sprint(fillerPrefix, batch, "/") }
 	poll := harness.Poll{Timeout: *patience, Interval: 20 * time.Millisecond}
 	d.must(poll.Until(d.Ctx, "the memory budget is exceeded", func(ctx context.Context) error {
 		var puts []clientv3.Op
 		for i := range 64 {
-			puts = append(puts, clientv3.OpPut(fmt.Sprint(prefix(batches), i, padding), ""))
+			key := fmt.Sprint(prefix(batches), i, padding)
+			puts = append(puts, clientv3.OpPut(key, "", clientv3.WithLease(lease.ID)))
 		}
 		batches++
 		_, err := d.root.client.Txn(ctx).Then(puts...).Commit()

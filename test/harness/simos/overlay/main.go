@@ -14,6 +14,8 @@ import (
 // knownVersion is the release of Go against which the edits were checked.
 const knownVersion = "go1.26"
 
+const productModule = "github.com/kvorum/kvorum"
+
 func main() {
 	log.SetFlags(0)
 	if len(os.Args) != 2 {
@@ -39,25 +41,36 @@ func write(dir string) error {
 		return fmt.Errorf("the simulation supports %s, but this is %s: install that version, or "+
 			"check edits.go against this one and raise knownVersion", knownVersion, version)
 	}
-	files, err := apply(filepath.Join(root, "src"))
+	product, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", productModule).Output()
 	if err != nil {
-		return err
+		return fmt.Errorf("go list: %w", err)
 	}
 	replace := make(map[string]string)
-	err = os.MkdirAll(dir, 0o755)
-	for name, text := range files {
-		path := filepath.Join(dir, strings.ReplaceAll(name, "/", "-")+".txt")
-		replace[filepath.Join(root, "src", name)] = path
-		err = errors.Join(err, os.WriteFile(path, []byte(text), 0o644))
-	}
+	err = errors.Join(
+		os.MkdirAll(dir, 0o755),
+		writeTree(dir, filepath.Join(root, "src"), newFiles(), edits(), replace),
+		writeTree(dir, strings.TrimSpace(string(product)), map[string]string{}, thresholds, replace),
+	)
 	index, _ := json.Marshal(map[string]any{"Replace": replace}) // strings always encode
 	return errors.Join(err, os.WriteFile(filepath.Join(dir, "overlay.json"), index, 0o644))
 }
 
-// apply returns the new and the changed files, by their paths below src.
-func apply(src string) (map[string]string, error) {
-	files := newFiles()
-	for _, e := range edits() {
+// writeTree writes the new and the changed files of the tree at src to dir, and adds them to replace.
+func writeTree(
+	dir, src string, files map[string]string, changes []edit, replace map[string]string,
+) error {
+	files, err := apply(src, files, changes)
+	for name, text := range files {
+		path := filepath.Join(dir, strings.ReplaceAll(name, "/", "-")+".txt")
+		replace[filepath.Join(src, name)] = path
+		err = errors.Join(err, os.WriteFile(path, []byte(text), 0o644))
+	}
+	return err
+}
+
+// apply adds the changed files to the new ones, by their paths below src.
+func apply(src string, files map[string]string, changes []edit) (map[string]string, error) {
+	for _, e := range changes {
 		if files[e.file] == "" {
 			data, err := os.ReadFile(filepath.Join(src, e.file))
 			if err != nil {
@@ -66,8 +79,7 @@ func apply(src string) (map[string]string, error) {
 			files[e.file] = string(data)
 		}
 		if !strings.Contains(files[e.file], e.old) {
-			return nil, fmt.Errorf("%s does not contain %q: adapt edits.go to this version of Go",
-				e.file, e.old)
+			return nil, fmt.Errorf("%s does not contain %q: adapt edits.go", e.file, e.old)
 		}
 		files[e.file] = strings.ReplaceAll(files[e.file], e.old, e.new)
 	}
