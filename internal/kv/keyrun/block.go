@@ -4,7 +4,7 @@ import "encoding/binary"
 
 // Pages, sections and directories consist of blocks. A block is a sequence of entries in key order:
 //
-//	length of the prefix shared with the previous key | suffix length | suffix | body length | body
+//	bytes shared with the previous key | suffix length | suffix | body length | body
 //
 // Numbers are unsigned varints.
 

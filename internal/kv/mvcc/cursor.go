@@ -248,7 +248,8 @@ func (c *cursor) skipMissing(iv interval) {
 	for pages := 1; iv.contains(from); pages *= 2 {
 		end := from // the nearest key that is that many pages ahead in any run
 		for i := range c.runs {
-			if ahead := c.runs[i].KeyAhead(from, pages); ahead > from && (end == from || ahead < end) {
+			ahead := c.runs[i].KeyAhead(from, pages)
+			if ahead > from && (end == from || ahead < end) {
 				end = ahead
 			}
 		}

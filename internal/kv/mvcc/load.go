@@ -68,7 +68,7 @@ func (l *loader) resume() error {
 		return err
 	}
 	// An older release prunes records without regard to the disk index. That makes the index wrong
-	// only if a tombstone after the horizon is gone, and the key that it deleted then adds its size.
+	// only if a tombstone after the horizon is gone, and the deleted key then adds its size.
 	sizeBytes := l.disk.currentBytes + l.layer.currentBytes + l.HistoryBytes()
 	if sizeBytes != l.meta.bytes {
 		return fmt.Errorf("%w: it lists %d bytes, but the database has %d", ErrCorruptIndex,
@@ -154,7 +154,8 @@ func (l *loader) readLayer() (records *Collector, last int64, err error) {
 		maxBytes /= 2 // the rest is for the sections of the runs
 	}
 	records = new(Collector)
-	err = eachHead(l.db.Reader, l.disk.horizon+1, math.MaxInt64, func(rev Revision, r record) error {
+	first := l.disk.horizon + 1
+	err = eachHead(l.db.Reader, first, math.MaxInt64, func(rev Revision, r record) error {
 		if rev.Main != last && records.buildBytes() > maxBytes {
 			return errStepFull
 		}

@@ -121,13 +121,13 @@ func overwrite(t *testing.T, fs *disk.FS, path string) {
 func TestLeasedKeysCountAsMemory(t *testing.T) {
 	s := storeWithDiskIndex(t, testOptions(vfs.NewMem()))
 	defer mustClose(t, s)
-	mustApply(t, s, &pb.LeaseGrantRequest{ID: 1, TTL: 60})
+	mustApply(t, s, grant(1, 60))
 	const keys, keyBytes = 100, 4000
 	for i := range keys {
 		mustApply(t, s, &pb.PutRequest{Key: fmt.Appendf(nil, "%*d", keyBytes, i), Lease: 1})
 	}
 	attached := s.IndexBytes()
-	mustApply(t, s, &pb.LeaseRevokeRequest{ID: 1})
+	mustApply(t, s, revoke(1))
 	if left := s.current.leases.AttachedBytes(); attached < keys*keyBytes || left != 0 {
 		t.Errorf("%d bytes with the lease, and %d after its revocation", attached, left)
 	}

@@ -11,7 +11,7 @@ const (
 	// mvcc.State.Summarize. An older release would prune records without updating them.
 	summaryLevel = 2
 	// indexPauseFactor is the ratio of the pause after a step to the time that it took. It applies
-	// to summaries of existing data, after an upgrade or a restore, and to merges of the disk index.
+	// to summaries of existing data, after an upgrade or a restore, and to merges of runs.
 	// There is no pause while the work lags behind new writes.
 	indexPauseFactor = 4
 	maxIndexPause    = 50 * time.Millisecond

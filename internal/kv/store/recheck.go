@@ -78,7 +78,8 @@ func (s *scrubber) isInDiskIndex(g *generation, cause error) bool {
 	}
 	tables, _ := tablesOf(s.db.opts, db, g.name) // never fails
 	return slices.ContainsFunc(tables, func(t table) bool {
-		return t.path == file.path && mvcc.IsDiskIndex(t.keys.First) && mvcc.IsDiskIndex(t.keys.Last)
+		return t.path == file.path &&
+			mvcc.IsDiskIndex(t.keys.First) && mvcc.IsDiskIndex(t.keys.Last)
 	})
 }
 

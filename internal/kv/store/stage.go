@@ -137,8 +137,8 @@ func (s *stager) receive(name string, pos group.Position, from io.Reader) (*mvcc
 	return keys, s.db.opts.syncDir()
 }
 
-// buildBytes returns the memory for building the index of a snapshot, or 0 for no limit. The current
-// index serves reads meanwhile.
+// buildBytes returns the memory for building the index of a snapshot, or 0 for no limit. The
+// current index serves reads meanwhile.
 func (s *stager) buildBytes() int64 {
 	limit := s.db.opts.IndexBuildBytes
 	if limit == 0 {

@@ -78,8 +78,8 @@ func (c *Cluster) resizeCaches(s *cacheSizer) {
 	}
 }
 
-// resizeIndexesLocked divides the memory for key indexes. Each member may use what the others leave,
-// and at least an equal part. The rest of its index moves to disk.
+// resizeIndexesLocked divides the memory for key indexes. Each member may use what the others
+// leave, and at least an equal part. The rest of its index moves to disk.
 func (c *Controller) resizeIndexesLocked() {
 	total, used := c.Limits().IndexBytes, int64(0)
 	for m := range c.members {

@@ -13,8 +13,8 @@ const (
 	// diskShare is the part of a disk that the quota may take. The rest is for the Raft log, a
 	// received snapshot, Pebble's compactions and kept files.
 	diskShare = 4
-	// memoryFactor is the quota as a multiple of the memory budget, for a member that keeps all keys
-	// in memory. One without a budget counts 1/machineShare of the machine's memory.
+	// memoryFactor is the quota as a multiple of the memory budget, for a member that keeps all
+	// keys in memory. One without a budget counts 1/machineShare of the machine's memory.
 	memoryFactor = 2
 	machineShare = 4
 	// MinQuotaBytes is the lowest automatic quota.
@@ -41,8 +41,8 @@ type Report struct {
 	// BudgetBytes is the memory budget and MachineBytes the machine's memory. Each may be 0.
 	BudgetBytes  int64 `json:"budgetBytes"`
 	MachineBytes int64 `json:"machineBytes"`
-	// DiskIndex is set if the member moves keys that exceed its memory to disk. Releases up to 0.5.0
-	// do not.
+	// DiskIndex is set if the member moves keys that exceed its memory to disk. Releases up to
+	// 0.5.0 do not.
 	DiskIndex bool `json:"diskIndex,omitempty"`
 	// QuotaBytes is the quota that the member enforces. It is negative if there is none.
 	QuotaBytes int64 `json:"quotaBytes"`

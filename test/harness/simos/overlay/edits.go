@@ -15,9 +15,9 @@ func after(file, text, code string) edit { return edit{file, text, text + " " + 
 
 func edits() []edit { return slices.Concat(seeded, processes, collector, system, pointerKeys()) }
 
-// thresholds are edits of Kvorum itself. They make the few keys of a drill fill several runs of the
+// limits are edits of Kvorum itself. They make the few keys of a drill fill several runs of the
 // disk index, which no flag can do.
-var thresholds = []edit{
+var limits = []edit{
 	{"internal/kv/mvcc/limits.go", "maxKeyIndexBytes = 64 << 20", "maxKeyIndexBytes = 4 << 10"},
 	{"internal/kv/mvcc/limits.go", "maxPageBytes = 4 << 10", "maxPageBytes = 256"},
 }

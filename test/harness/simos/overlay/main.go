@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -49,13 +50,13 @@ func write(dir string) error {
 	err = errors.Join(
 		os.MkdirAll(dir, 0o755),
 		writeTree(dir, filepath.Join(root, "src"), newFiles(), edits(), replace),
-		writeTree(dir, strings.TrimSpace(string(product)), map[string]string{}, thresholds, replace),
+		writeTree(dir, string(bytes.TrimSpace(product)), map[string]string{}, limits, replace),
 	)
 	index, _ := json.Marshal(map[string]any{"Replace": replace}) // strings always encode
 	return errors.Join(err, os.WriteFile(filepath.Join(dir, "overlay.json"), index, 0o644))
 }
 
-// writeTree writes the new and the changed files of the tree at src to dir, and adds them to replace.
+// writeTree writes the new and the changed files below src to dir, and adds them to replace.
 func writeTree(
 	dir, src string, files map[string]string, changes []edit, replace map[string]string,
 ) error {
