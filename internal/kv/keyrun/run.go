@@ -20,7 +20,8 @@ var ErrMissing = fmt.Errorf("%w: a record is missing", ErrMalformed)
 // Run describes a run. It is safe for concurrent use.
 type Run struct {
 	ID uint64
-	// First and Last are the lowest and the highest revision of a change.
+	// First and Last are the lowest and the highest revision of a change. Without changes, First is
+	// Newest and Last is 0.
 	First, Last int64
 	// Weight is the effect of all changes on the number of existing keys.
 	Weight int64

@@ -52,7 +52,7 @@ type Writer struct {
 func NewWriter(id uint64, source Source, compacted int64, pageBytes int) *Writer {
 	return &Writer{
 		source: source, compacted: compacted, pageBytes: pageBytes,
-		run: &Run{ID: id, First: math.MaxInt64},
+		run: &Run{ID: id, First: Newest},
 	}
 }
 

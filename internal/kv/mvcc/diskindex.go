@@ -255,8 +255,8 @@ func (d diskIndex) weightAt(
 	it := runIterators.Get().(*keyrun.Iterator)
 	defer runIterators.Put(it)
 	for _, r := range d.runs {
-		if r.First > at {
-			break
+		if r.First > at { // also true of an empty run
+			continue
 		}
 		it.Reset(r, from, keyrun.Pages{})
 		weight -= it.WeightBefore(iv.start)

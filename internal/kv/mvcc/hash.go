@@ -35,8 +35,8 @@ const (
 
 // HashAt returns the CRC-32C of the stored records up to rev, or up to the latest revision if rev
 // is 0. The result depends neither on attribution nor on how far pruning has progressed. HashAt
-// reads a snapshot, so it does not block writes. It needs at most as much memory as a layer of the
-// index. It is safe for concurrent use.
+// reads a snapshot, so it does not block writes. It needs a bounded amount of memory. It is safe
+// for concurrent use.
 func (s *State) HashAt(ctx context.Context, rev int64, of HashScope) (h KeysHash, err error) {
 	c, snapshot := s.pin()
 	defer func() { err = errors.Join(err, snapshot.Close()) }()
@@ -124,7 +124,7 @@ func (s *State) hashRecords(ctx context.Context, last int64) (sum uint32, err er
 // revisions are in [from, end). It lowers end until the set fits into memory. from must be a
 // multiple of tileRevisions, and so is end. s must be pinned.
 func (s *State) retained(ctx context.Context, from int64) (set revisionSet, end int64, err error) {
-	at, maxTiles := s.meta.compacted, int(s.limits().layerBytes/tileBytes)
+	at, maxTiles := s.meta.compacted, int(s.limits().hashBytes/tileBytes)
 	tiles := (max(at, 0)-from)/tileRevisions + 1
 	end = from + tiles*tileRevisions
 	if at <= 0 {

@@ -3,12 +3,15 @@ package mvcc
 import "math"
 
 const (
-	// maxKeyIndexBytes limits the memory for the entries of a layer, whatever the budget. The
+	// maxKeyIndexBytes limits the memory for the keys while there is no disk index. The
 	// garbage collector scans all of them in each cycle, and a restart reads their records.
 	maxKeyIndexBytes = 64 << 20
 	// maxHistoryIndexBytes limits the memory for older revisions while there is no disk index. They
 	// cost the garbage collector little, and the next compaction usually frees them.
 	maxHistoryIndexBytes = 256 << 20
+	// maxLayerBytes limits a layer once there is a disk index. Smaller layers mean more merges, but
+	// shorter garbage collections and restarts.
+	maxLayerBytes = maxKeyIndexBytes / 4
 	// maxPageBytes is the size of a page of the disk index. It is the smallest that gets an SSTable
 	// block to itself.
 	maxPageBytes = 4 << 10
@@ -27,6 +30,8 @@ type indexLimits struct {
 	layerBytes int64
 	// sectionBytes limits the sections of the runs that are kept in memory.
 	sectionBytes int64
+	// hashBytes limits the revisions that one call of HashAt lists at a time.
+	hashBytes int64
 
 	pageBytes, stepBytes int
 }
@@ -37,7 +42,8 @@ func limitsFor(indexBytes int64) indexLimits {
 	}
 	l := indexLimits{
 		inMemoryBytes: min(indexBytes/4*3, maxKeyIndexBytes+maxHistoryIndexBytes),
-		layerBytes:    min(indexBytes/4, maxKeyIndexBytes),
+		layerBytes:    min(indexBytes/4, maxLayerBytes),
+		hashBytes:     min(indexBytes/4, maxKeyIndexBytes),
 		pageBytes:     int(max(min(indexBytes/minPages, maxPageBytes), 1)),
 	}
 	l.sectionBytes = indexBytes - 2*l.layerBytes
@@ -47,12 +53,23 @@ func limitsFor(indexBytes int64) indexLimits {
 
 func (s *State) limits() indexLimits { return limitsFor(s.indexBytes.Load()) }
 
-// ResizeIndex changes Options.IndexBytes. It is safe for concurrent use and does not wait for a
-// Writer.
-func (s *State) ResizeIndex(sizeBytes int64) {
-	if s.indexBytes.Swap(sizeBytes) != sizeBytes {
-		keepSections(*s.runs.Load(), s.limits().sectionBytes)
+// ResizeIndex changes Options.IndexBytes. It reports whether Spill may have become due. It is safe
+// for concurrent use and does not wait for a Writer.
+func (s *State) ResizeIndex(sizeBytes int64) (maySpill bool) {
+	if s.indexBytes.Swap(sizeBytes) == sizeBytes {
+		return false
 	}
+	l := s.limits()
+	keepSections(*s.runs.Load(), l.sectionBytes)
+	return s.layerBytes.Load() > l.layerBytes
+}
+
+// IsFull reports whether the index in memory has reached its limit, so that KeepUp may have to
+// write to disk. It is safe for concurrent use.
+func (s *State) IsFull() bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.fillLocked() > 1
 }
 
 // fillLocked returns the size of the active layer as a fraction of its limit.

@@ -174,9 +174,12 @@ func (s *State) deleteRemoved(limit int) error {
 func (s *State) Prune(limit int) (more bool, err error) {
 	s.mu.RLock()
 	awaitsSpill := s.isLayered() && s.disk.dequeued == s.disk.freed && s.prunableInMemoryLocked()
+	aborted := s.aborted
 	s.mu.RUnlock()
 	if awaitsSpill {
-		return s.Spill()
+		// Work remains even if another goroutine has just finished the spill.
+		_, err := s.Spill()
+		return err == nil && !aborted, err
 	}
 	if more, err = s.pruneStep(limit); err != nil {
 		return false, fmt.Errorf("failed to delete compacted revisions: %w", err)

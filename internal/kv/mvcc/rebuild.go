@@ -119,17 +119,16 @@ func (g *Collector) addRevision(key, value []byte) error {
 		return err
 	}
 	g.addRecord(rev, r)
+	if g.overflowed() {
+		g.list = nil
+	}
 	return nil
 }
 
 func (g *Collector) addRecord(rev Revision, r record) {
 	g.records++
 	g.keyBytes += int64(len(r.key))
-	if g.overflowed() {
-		g.list = nil
-	} else {
-		g.list = appendLoaded(g.list, rev, r)
-	}
+	g.list = appendLoaded(g.list, rev, r)
 }
 
 // buildBytes estimates the memory for building an index of the records.

@@ -61,6 +61,8 @@ func mutate(t *testing.T, s *State, seed uint64) (seen []string) {
 				w.NextTxn()
 				from := w.s.meta.compacted
 				_ = w.Compact(from + r.Int64N(w.Revision()-from+1)) // may be compacted already
+			case n == 1 && r.IntN(4) == 0:
+				see(w.DeleteRange([]byte{0}, []byte{0}, false))
 			case n < 3:
 				see(w.DeleteRange(key, awkwardKey(r), true))
 			case n < 30:
@@ -309,6 +311,20 @@ func TestSmallIndexReturnsToMemory(t *testing.T) {
 	}
 }
 
+func TestEmptyRunHidesNoKeys(t *testing.T) {
+	s := openState(t, openDB(t), Options{IndexBytes: 64 << 10})
+	putKeys(t, s, 0, 1000)
+	deleteAndCompact(t, s, []byte{0}, []byte{0})
+	spillAll(t, s)
+	putKeys(t, s, 0, 300)
+	r, err := s.Range(t.Context(), &pb.RangeRequest{
+		Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true,
+	})
+	if must(t, err); r.Count != 300 || s.disk.runs[0].Changes != 0 || len(s.disk.runs) < 2 {
+		t.Errorf("counted %d keys in %d runs", r.Count, len(s.disk.runs))
+	}
+}
+
 // TestPurgeErasesValues matters because the disk index repeats small values.
 func TestPurgeErasesValues(t *testing.T) {
 	s := openState(t, openDB(t), Options{IndexBytes: 64 << 10})
@@ -506,6 +522,27 @@ func TestOpenDistrustsVersions(t *testing.T) {
 	must(t, err, b.Commit(), db.Flush())
 	if s := openState(t, db, Options{IndexBytes: 4000, BuildBytes: 8000}); s.Keys() != 50 {
 		t.Errorf("%d keys, want 50", s.Keys())
+	}
+}
+
+// TestPruneFinishesBesideSpill lets the two race for the last step of each spill.
+func TestPruneFinishesBesideSpill(t *testing.T) {
+	s := openState(t, openDB(t), Options{IndexBytes: 64 << 10})
+	putKeys(t, s, 0, 1000)
+	for range 200 {
+		putKeys(t, s, 0, 1)
+		compactTo(t, s, s.Revision())
+		var indexer sync.WaitGroup
+		indexer.Go(func() {
+			for worked := true; worked; {
+				worked, _ = s.Spill() // Prune returns the error too
+			}
+		})
+		pruneAll(t, s)
+		indexer.Wait()
+		if _, done := s.Pruned(); !done {
+			t.Fatal("Prune has ended early")
+		}
 	}
 }
 

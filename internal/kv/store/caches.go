@@ -4,6 +4,8 @@ import (
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kvorum/kvorum/internal/util/chans"
 )
 
 // blockCache is a Pebble block cache that can be resized. Pebble's own size is fixed, so the cache
@@ -47,7 +49,10 @@ func (c *blockCache) resize(sizeBytes int64) {
 }
 
 // caches measures the memory of the current database, and resizes its caches.
-type caches struct{ db *database }
+type caches struct {
+	db      *database
+	indexer *indexer
+}
 
 // ResizeCaches sets the sizes of the value cache and the block cache. Installing a snapshot resets
 // them to the sizes in Options. It does nothing after Close.
@@ -66,7 +71,9 @@ func (c *caches) ResizeCaches(valueBytes, blockBytes int64) {
 func (c *caches) ResizeIndex(sizeBytes int64) {
 	g := c.db.generation()
 	defer c.db.release(g)
-	g.state.ResizeIndex(sizeBytes)
+	if g.state.ResizeIndex(sizeBytes) {
+		chans.Signal(c.indexer.due)
+	}
 }
 
 // ValueCacheMisses returns the number of small values that requests have read from Pebble.

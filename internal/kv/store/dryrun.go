@@ -112,7 +112,7 @@ func (s *Store) DryRun() (*DryRun, error) {
 func (d *DryRun) Apply(index group.Index, data []byte) (changed bool, err error) {
 	before := d.a.Hash()
 	err = d.a.entry(&group.Entry{Index: index, Commands: [][]byte{data}})
-	return d.a.Hash() != before, err
+	return d.a.Hash() != before, errors.Join(err, d.a.Err())
 }
 
 // Auth returns the users and roles. The result is valid until the next Apply.

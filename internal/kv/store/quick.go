@@ -49,8 +49,10 @@ func (s *Store) ApplyQuick(entries []group.Entry, pos group.Position) (bool, err
 func (s *Store) mayWaitForDisk() bool {
 	g := s.generation()
 	defer s.release(g)
-	// A deterministic store has no other goroutine that could wait instead.
-	return g.monitor.stall.mayWait() || g.state.UsesDiskIndex() && !s.opts.Deterministic
+	if s.opts.Deterministic { // no other goroutine could wait instead
+		return false
+	}
+	return g.monitor.stall.mayWait() || g.state.UsesDiskIndex() || g.state.IsFull()
 }
 
 // isQuick reports whether an operation is cheap enough for the goroutine that sends heartbeats. A

@@ -174,7 +174,7 @@ func newStore(opts Options) *Store {
 	db := &s.database
 	s.keyReader = keyReader{db: db, hashing: make(chan struct{}, maxHashes)}
 	s.metadataReader = metadataReader{db: db}
-	s.caches = caches{db: db}
+	s.caches = caches{db: db, indexer: &s.indexer}
 	s.stager = stager{db: db}
 	s.indexer = indexer{db: db, due: signal()}
 	s.pruner = pruner{db: db, indexer: &s.indexer, due: signal(), awaited: signal()}
