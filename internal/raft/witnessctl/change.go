@@ -200,8 +200,8 @@ func (c *Controller) checkShared(ctx context.Context, state State, next Setting)
 	for _, p := range c.probeVoters(ctx, state, next) {
 		switch {
 		case p.unreachable != nil && state.Config.Witness == 0:
-			return rejected("member %s is unreachable (%v): start it, or remove it", p.name,
-				p.unreachable)
+			return rejected("member %s is unreachable (%v): start it or, if it is running, "+
+				"repair the network; otherwise remove it", p.name, p.unreachable)
 		case p.problem != "":
 			return rejected("member %s cannot use the new record (%s): give all members access "+
 				"to the same location; if its path differs on a member, set --witness there",

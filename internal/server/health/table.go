@@ -120,6 +120,9 @@ const (
 		"another intact copy, restore a backup or recover with --salvage"
 	renewRemedy = `install a new certificate (see --renew in "kvorum init --help", or ` +
 		`--rotate-ca for a CA)`
+	// One member's view does not show whether the other is running.
+	witnessRemedy = "if a member is down, start or replace it; otherwise, check its disk and " +
+		"the network"
 	orReplace      = "; if its data is lost, replace it"
 	repairCommand  = "kvorum member repair {member}"
 	rescueCommand  = "kvorum snapshot save --all {rescue}"
@@ -333,8 +336,7 @@ var table = []row{
 		command:         "kvorum witness status",
 		causes:          absences,
 		texts: texts{
-			WitnessProblems: "recent writes are on one disk only: start or replace the member " +
-				"that is down or behind",
+			WitnessProblems: "recent writes are on one disk only: " + witnessRemedy,
 		},
 	},
 	{
@@ -393,8 +395,9 @@ var table = []row{
 	{
 		code: NotStarted, severity: Error, scope: ScopeMember, effects: unsound,
 		message: "{member} was added, but has not started yet",
-		remedy:  "start the member (with --join, unless it is an initial member), or remove it",
-		texts:   texts{RowErrors: "not started yet, or still starting"},
+		remedy: "start the member (with --join, unless it is an initial member), or remove it; " +
+			"if it is running, check that its peers can reach its peer URL",
+		texts: texts{RowErrors: "not started yet, or still starting"},
 	},
 	{
 		code: BadEndpoint, severity: Error, scope: ScopeMember,
@@ -477,8 +480,7 @@ var table = []row{
 		command:         "kvorum witness status",
 		causes:          absences,
 		texts: texts{
-			WitnessProblems: "the leader depends on the witness: start or replace the members " +
-				"that are down or behind",
+			WitnessProblems: "the leader depends on the witness: " + witnessRemedy,
 		},
 	},
 	{
