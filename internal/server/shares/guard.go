@@ -26,6 +26,8 @@ const (
 	// pause keeps the cost at a fraction of a percent of one CPU.
 	measureInterval = 2 * time.Second
 	pausePerKey     = 200 * time.Microsecond
+	// A compaction can end a finding, so it shortens the pause.
+	compactedPausePerKey = pausePerKey / 10
 	// growthInterval is the minimum time over which growth is averaged, once a member has run that
 	// long. The maximum is twice as long.
 	growthInterval = 5 * time.Minute
@@ -109,20 +111,29 @@ func (g *Guard) refresh(ctx context.Context) {
 		return
 	}
 	defer g.measuring.release()
-	// A compaction can end a finding, so it does not wait for the pause.
-	if u := g.latest.Load(); u != nil && u.compacted == g.Store.CompactRevision() {
-		age := time.Since(u.at)
-		isIdle := u.sizeBytes == g.Store.SizeBytes() && age < growthInterval
-		if isIdle || age < time.Duration(u.keys)*pausePerKey {
-			return
-		}
+	if g.isDue(g.latest.Load()) {
+		// A store that cannot be read has its own finding, and Reserve returns the error.
+		_, _ = g.measureLocked(ctx)
 	}
-	// A store that cannot be read has its own finding, and Reserve returns the error.
-	_, _ = g.measureLocked()
 }
 
-func (g *Guard) measureLocked() (*usage, error) {
-	u, err := measure(g.Store)
+// isDue reports whether a measurement, which may be nil, should be repeated.
+func (g *Guard) isDue(u *usage) bool {
+	if u == nil {
+		return true
+	}
+	age := time.Since(u.at)
+	switch {
+	case u.compacted != g.Store.CompactRevision():
+		return age >= time.Duration(u.keys)*compactedPausePerKey
+	case u.sizeBytes == g.Store.SizeBytes() && age < growthInterval: // idle
+		return false
+	}
+	return age >= time.Duration(u.keys)*pausePerKey
+}
+
+func (g *Guard) measureLocked(ctx context.Context) (*usage, error) {
+	u, err := measure(ctx, g.Store)
 	if err == nil && len(u.prefixes) > 0 && g.HasRetention() {
 		u.apiServer, err = g.readAPIServerCompaction(u.compacted)
 	}
@@ -159,7 +170,8 @@ func (g *Guard) current(ctx context.Context, quota int64) (*usage, error) {
 	if u := g.latest.Load(); isCurrent(u) || (u != nil && u.at.After(arrived)) {
 		return u, nil
 	}
-	return g.measureLocked()
+	// The other writes need the result, even if this one's deadline passes.
+	return g.measureLocked(context.WithoutCancel(ctx))
 }
 
 // ResourceOf returns the key prefix of the resource that a request puts, or "".

@@ -373,7 +373,7 @@ func TestResourceIsReportedBeforeItIsRejected(t *testing.T) {
 	f := newKubernetes(t)
 	f.refresh(t.Context())
 	f.mustPut(reports+"0", kib(1024))
-	if _, err := f.measureLocked(); err != nil {
+	if _, err := f.measureLocked(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	const want = `"reports.example.com" holds 25% of the quota (1.0 MiB, of which 0 B is ` +

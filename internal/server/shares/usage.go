@@ -1,6 +1,7 @@
 package shares
 
 import (
+	"context"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
@@ -40,12 +41,12 @@ type usage struct {
 }
 
 // measure visits every key in the index. It reads no value, and does not block writes.
-func measure(s Store) (*usage, error) {
+func measure(ctx context.Context, s Store) (*usage, error) {
 	u := &usage{
 		at: time.Now(), sizeBytes: s.SizeBytes(), compacted: s.CompactRevision(),
 		shares: map[resource]share{},
 	}
-	err := eachKey(s, "/", func(c mvcc.Child) {
+	err := eachKey(ctx, s, "/", func(c mvcc.Child) {
 		u.keys++
 		u.prefixes = u.prefixes.discover(c.Name)
 	})
@@ -53,7 +54,7 @@ func measure(s Store) (*usage, error) {
 		return u, err
 	}
 	for _, prefix := range u.prefixes {
-		err := eachKey(s, prefix, func(c mvcc.Child) {
+		err := eachKey(ctx, s, prefix, func(c mvcc.Child) {
 			size := int64(len(c.Name)) + c.SizeBytes + recordBytes
 			u.add(c.Name, share{objects: 1, liveBytes: size})
 		})
@@ -74,9 +75,9 @@ func measure(s Store) (*usage, error) {
 
 // eachKey visits the keys with a prefix. The name of an object cannot contain the delimiter, so
 // each object is a child of its own.
-func eachKey(s Store, prefix string, visit func(mvcc.Child)) error {
+func eachKey(ctx context.Context, s Store, prefix string, visit func(mvcc.Child)) error {
 	req := mvcc.ListRequest{Prefix: prefix, Delimiter: "\x00", Limit: pageKeys}
-	for {
+	for ctx.Err() == nil {
 		page, err := s.Children(req)
 		if err != nil {
 			return err
@@ -89,6 +90,7 @@ func eachKey(s Store, prefix string, visit func(mvcc.Child)) error {
 		}
 		req.From = page.Next
 	}
+	return context.Cause(ctx)
 }
 
 func (u *usage) add(key string, more share) {
