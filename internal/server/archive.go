@@ -30,6 +30,7 @@ func (s *Server) newArchiver() *archiver.Archiver {
 	if s.cfg.Logical == nil { // a logical cluster has the root's retention
 		to.Members = s.memberNames
 	}
+	limits := s.cfg.MemoryLimits()
 	return archiver.New(archiver.Config{
 		Archive: to, Member: s.Local, State: s.store, Logger: log,
 		Cluster: s.Local.ClusterID(), Name: s.cfg.Name, Disk: s.Local.Disk(),
@@ -44,6 +45,8 @@ func (s *Server) newArchiver() *archiver.Archiver {
 		ShortOfMemory: s.Admission.IsShortOfMemory,
 		Scratch: store.Options{
 			FS: fs, Dir: scratch, Deterministic: s.cfg.Store.Deterministic,
+			// A restore test runs beside the member's own index.
+			IndexBytes: limits.IndexBytes / 2, IndexBuildBytes: limits.UsableBytes / 8,
 		},
 	})
 }

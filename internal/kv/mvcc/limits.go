@@ -32,6 +32,9 @@ type indexLimits struct {
 	sectionBytes int64
 	// hashBytes limits the revisions that one call of HashAt lists at a time.
 	hashBytes int64
+	// windowBytes limits the small values that are read at once while a layer is written. If a
+	// whole layer fits, they are read sequentially.
+	windowBytes int64
 
 	pageBytes, stepBytes int
 }
@@ -44,6 +47,7 @@ func limitsFor(indexBytes int64) indexLimits {
 		inMemoryBytes: min(indexBytes/4*3, maxKeyIndexBytes+maxHistoryIndexBytes),
 		layerBytes:    min(indexBytes/4, maxLayerBytes),
 		hashBytes:     min(indexBytes/4, maxKeyIndexBytes),
+		windowBytes:   min(indexBytes/8, 2*maxLayerBytes),
 		pageBytes:     int(max(min(indexBytes/minPages, maxPageBytes), 1)),
 	}
 	l.sectionBytes = indexBytes - 2*l.layerBytes

@@ -8,8 +8,8 @@ import (
 
 const (
 	// A run is merged with all newer ones once those are mergeRatio times as large. Six runs of
-	// about the same size are thus merged, and a change is rewritten three times in an index of a
-	// hundred million keys. A higher ratio saves writes, but a range has to read more runs.
+	// about the same size are thus merged, and a change is rewritten three or four times in an
+	// index of a hundred million keys. A higher ratio saves writes, but a range reads more runs.
 	mergeRatio = 4.5
 	// A run counts as at least 1/smallRunShare of a layer, so that frequent compactions, each of
 	// which adds a run, do not add levels of tiny runs.

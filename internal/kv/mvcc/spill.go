@@ -164,7 +164,7 @@ func (s *State) freezeLocked(horizon int64) {
 	}
 	s.layer = newLayer()
 	s.publishIndexLocked()
-	source := newLayerSource(&s.frozen.layer, s.db.Reader, s.limits().layerBytes/2)
+	source := newLayerSource(&s.frozen.layer, s.db.Reader, s.limits().windowBytes)
 	s.work.frozen = &layerJob{
 		items: garbageMerger{superseded: s.superseded.copy(), tombstones: s.tombstones.copy()},
 		total: s.disk.total, run: s.newRunWriterLocked(source),

@@ -194,7 +194,7 @@ func (r *storageRun) step() {
 	}
 }
 
-// key returns a key. Some are too long for the disk index.
+// key returns a key. Some fill most of a page of the disk index.
 func (r *storageRun) key() string {
 	n := r.rng.IntN(r.keys)
 	if n%50 == 7 {

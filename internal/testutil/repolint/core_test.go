@@ -43,11 +43,11 @@ var coreAllowed = map[string]string{
 	"internal/kv/store/prune.go time.Since":     "paces the pruner",
 	"internal/kv/store/prune.go time.NewTicker": "waits for the pruner",
 	"internal/kv/store/prune.go time.After":     "paces the pruner",
-	"internal/kv/store/indexer.go select": "wakes and stops the summary writer, which a " +
+	"internal/kv/store/indexer.go select": "wakes and stops the indexer, which a " +
 		"deterministic store does not run",
-	"internal/kv/store/indexer.go time.Now":   "paces the summary writer",
-	"internal/kv/store/indexer.go time.Since": "paces the summary writer",
-	"internal/kv/store/indexer.go time.After": "paces the summary writer",
+	"internal/kv/store/indexer.go time.Now":   "paces the indexer",
+	"internal/kv/store/indexer.go time.Since": "paces the indexer",
+	"internal/kv/store/indexer.go time.After": "paces the indexer",
 	"internal/kv/store/upkeep.go select": "wakes and stops the upkeep, which a deterministic " +
 		"store does not run",
 	"internal/kv/store/install.go syscall":        "names EXDEV, an error of the injected disk",
