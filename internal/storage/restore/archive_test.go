@@ -228,4 +228,3 @@ func TestChangesOfKeptValuesAreEmittedInPieces(t *testing.T) {
 		}
 	})
 }
-

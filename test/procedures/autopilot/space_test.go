@@ -98,16 +98,17 @@ func sizeOf(dir string) (total int64) {
 	return total
 }
 
-// TestQuotaFollowsSmallestMember gives one member a small memory budget.
-func TestQuotaFollowsSmallestMember(t *testing.T) {
+// TestQuotaFollowsDiskSpace gives one member a small memory budget, which limited the quota to
+// twice its size while all keys were in memory.
+func TestQuotaFollowsDiskSpace(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2, harness.Plaintext)
 	c.Members[1].Flags = append(c.Members[1].Flags, "--memory-budget=96MiB")
 	startAll(c)
-	c.Members[0].AwaitLog("member b has 96MiB of memory budget")
+	c.Members[0].AwaitLog("of disk space")
 	status, err := connect(c.Members[0]).Status(t.Context())
 	must(t, err)
-	if status.DbSizeQuota != 192<<20 {
-		t.Errorf("the quota is %d, want 192 MiB", status.DbSizeQuota)
+	if status.DbSizeQuota <= 192<<20 {
+		t.Errorf("the quota is %d, want more than 192 MiB", status.DbSizeQuota)
 	}
 }
