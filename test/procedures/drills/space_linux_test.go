@@ -112,4 +112,6 @@ func fullMemory(d *drill) {
 	}))
 	d.admin("del", "--prefix", fillerPrefix, "--compact")
 	d.awaitWritable()
+	_, err = d.root.client.Revoke(d.Ctx, lease.ID)
+	d.must(err)
 }
