@@ -129,9 +129,9 @@ func (l *Loop) stepRepair() {
 		job.committed, job.writes = true, l.writing
 	}
 	reached, due := status.Applied, status.Applied >= job.pos.Index
-	if l.suspended { // it skips entries, which leader-only tasks do not expect
+	if l.suspended {
 		reached = min(status.Committed, job.pos.Index)
-		due = job.committed && job.writes <= 0 && status.Role != core.Leader
+		due = job.committed && job.writes <= 0 && l.mayReplaceState(status, job.pos)
 	}
 	switch {
 	case due:
@@ -145,6 +145,17 @@ func (l *Loop) stepRepair() {
 		l.repair = nil
 		l.endRepair(job, errRepairStalled)
 	}
+}
+
+// mayReplaceState reports whether a suspended member may continue from a copy at pos. Leader-only
+// tasks do not expect skipped entries, so a leader normally transfers leadership first. But it may
+// have no successor, and a copy of its own database skips nothing.
+func (l *Loop) mayReplaceState(status core.Status, pos group.Position) bool {
+	if status.Role != core.Leader {
+		return true
+	}
+	// A failed Apply may have written some of its entries.
+	return max(pos.Index, l.cfg.StateMachine.Position().Index) <= status.Applied
 }
 
 // runRepair replaces the state if a repair is due.

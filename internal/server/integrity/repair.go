@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/textutil"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 const (
@@ -92,7 +94,17 @@ func (m *Monitor) recheck(ctx context.Context) bool {
 		return false
 	}
 	cause := m.member.Store().Damage().Err
-	if cause == nil || m.member.Store().Recheck(m.member.Replica().Repair) != nil {
+	if cause == nil {
+		return false
+	}
+	err := m.member.Store().Recheck(func(pos group.Position, own io.Reader) error {
+		err := m.member.Replica().Repair(pos, own)
+		if err != nil {
+			m.cfg.Logger.Warn("failed to rebuild the database from its own records", "error", err)
+		}
+		return err
+	})
+	if err != nil {
 		return false
 	}
 	m.cfg.Logger.Warn("the database is readable again; check the disk", "cause", cause)
