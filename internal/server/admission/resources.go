@@ -18,7 +18,7 @@ import (
 
 const (
 	// minResourceWindow is the window without any latency, in units of cost.
-	minResourceWindow = 256
+	minResourceWindow = 128
 	// resourceBusy is the reason for a wait.
 	resourceBusy = "one Kubernetes resource saturates the member"
 )
