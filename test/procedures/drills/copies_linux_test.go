@@ -124,7 +124,7 @@ func recoverFromCopy(d *drill) {
 	flags := []string{"--survivor=" + copied, "--from=" + newer.Name, "--yes"}
 	d.expectRefusal(slices.Concat([]string{"recover", "--dry-run"}, d.args(m), flags)...)
 	d.Wipe(newer)
-	d.rename(copiedLog, filepath.Join(copied, "log"))
+	d.copyTree(copiedLog, filepath.Join(copied, "log")) // a restore leaves an empty directory
 	release()
 	d.recoverOn(m, flags...)
 	d.start(m)

@@ -34,6 +34,8 @@ func TestSimulatedDrills(t *testing.T) {
 			"3+0: faulty-links, busy-machines",
 			"3+0 logical: lossy-tenant-leader",
 			"1+0 logical archive waldir: copy-directory, unmounted-log, recover-set-aside",
+			"2+0 logical budget waldir: storage-errors 2 at 3 +2.871s for 11.04s, " +
+				"storage-errors 1 at 8 +205ms for 25.4s, new-disks",
 		},
 		Generate: generateStory, Run: runStory, Swept: sweptStories(t),
 		Accepts: func(story string) bool { return strings.Contains(story, "+") },
