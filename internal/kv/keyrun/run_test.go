@@ -69,7 +69,8 @@ func randomHistory(r *rand.Rand, revisions int64) (changes []Change) {
 		for sub := range uint32(1 + r.IntN(3)) {
 			key := randomKey(r)
 			c := Change{Key: []byte(key), Main: main, Sub: sub, Replaces: exists[key]}
-			if c.Deleted = c.Replaces && r.IntN(3) == 0; !c.Deleted {
+			c.Deleted = c.Replaces && r.IntN(3) == 0
+			if !c.Deleted {
 				c.Create, c.Version, c.Lease = 1, 1+r.Int64N(9), r.Int64N(10)/9
 				c.Value, c.ValueBytes, c.HasValue = c.Key, uint32(len(key)), true
 			}

@@ -187,13 +187,16 @@ func (s *State) planLocked(
 	var stopped error
 	rest, hasRest := iv, false // the keys that are only counted
 	err = s.ascendAt(iv, at, !p.noValues, func(e *entry) bool {
-		if seen++; maxEntries > 0 && seen > maxEntries {
+		seen++
+		if maxEntries > 0 && seen > maxEntries {
 			stopped = errLong
 		} else if seen%cancelEvery == 0 && ctx.Err() != nil {
 			stopped = context.Cause(ctx)
 		} else if rev, ok := e.at(at); ok {
-			if p.count++; req.CountOnly || limit > 0 && len(p.matches) == limit {
-				if hasRest = maxEntries == 0; hasRest {
+			p.count++
+			if req.CountOnly || limit > 0 && len(p.matches) == limit {
+				hasRest = maxEntries == 0
+				if hasRest {
 					rest.start = e.key + "\x00"
 				}
 				return !hasRest

@@ -139,7 +139,8 @@ func openWithLeases(t *testing.T, db pebbledb.DB, opts Options) (s *State, lease
 func TestSpillChangesNoResult(t *testing.T) {
 	reached := make(map[string]int)
 	count := func(what string, happened bool) {
-		if reached[what] += 0; happened {
+		reached[what] += 0 // lists a case that never happens, too
+		if happened {
 			reached[what]++
 		}
 	}
@@ -361,7 +362,8 @@ func TestRangeJumpsOverDeletedKeys(t *testing.T) {
 		var existing []string
 		visited := 0
 		err := s.ascendAt(interval{unbounded: true}, s.Revision(), false, func(e *entry) bool {
-			if visited++; !e.dead() {
+			visited++
+			if !e.dead() {
 				existing = append(existing, e.key)
 			}
 			return len(existing) < 2

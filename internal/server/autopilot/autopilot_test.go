@@ -164,7 +164,8 @@ func TestQuotaFor(t *testing.T) {
 	if q := QuotaFor("b", onDisk); q.Bytes != 20<<30 {
 		t.Errorf("with a disk index: %+v", q)
 	}
-	if onDisk.DiskBytes = 0; QuotaFor("b", onDisk).Bytes != 1<<30 {
+	onDisk.DiskBytes = 0
+	if QuotaFor("b", onDisk).Bytes != 1<<30 {
 		t.Error("a member whose disk is unknown has no limit")
 	}
 	if QuotaFor("c", Report{DiskBytes: 1}).Bytes != MinQuotaBytes ||
