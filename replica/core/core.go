@@ -372,6 +372,8 @@ func (c *Core) handle(e Event) error {
 		return c.applied(e)
 	case Suspend:
 		c.suspended = true
+	case StepDown:
+		c.stepDown()
 	case Repaired:
 		return c.repaired(e.Position)
 	case Unreachable:

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/replica/group"
@@ -33,11 +34,17 @@ type (
 	// Repaired, or until it has installed a snapshot.
 	Suspend struct{}
 
+	// StepDown makes a leader a follower in the same term, as a loss of quorum does. A suspended
+	// leader that has no successor needs it before its state can skip entries. It has no effect on
+	// the only voter, or on a member in another role.
+	StepDown struct{}
+
 	// Repaired reports the position after Applier.Repair.
 	Repaired struct{ Position group.Position }
 )
 
 func (Suspend) event()  {}
+func (StepDown) event() {}
 func (Repaired) event() {}
 
 // Failure returns the result of Repairable.Failure, or nil for any other state machine. It is safe
@@ -92,6 +99,17 @@ func (a *Applier) Repair(log Log, pos group.Position) error {
 func (c *Core) campaign() {
 	if !c.suspended {
 		_ = c.node.Campaign()
+	}
+}
+
+// stepDown runs Raft's quorum check twice. The first one marks all peers as inactive, so the second
+// one finds no quorum.
+func (c *Core) stepDown() {
+	for range 2 {
+		// Raft accepts a local message only from one of its storage threads.
+		_ = c.node.Step(&raftpb.Message{
+			Type: raftpb.MsgCheckQuorum.Enum(), From: new(raft.LocalApplyThread),
+		})
 	}
 }
 

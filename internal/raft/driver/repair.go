@@ -131,7 +131,13 @@ func (l *Loop) stepRepair() {
 	reached, due := status.Applied, status.Applied >= job.pos.Index
 	if l.suspended {
 		reached = min(status.Committed, job.pos.Index)
-		due = job.committed && job.writes <= 0 && l.mayReplaceState(status, job.pos)
+		due = job.committed && job.writes <= 0
+		if due && status.Role == core.Leader && l.skipsEntries(status, job.pos) {
+			// Leader-only tasks must see every entry. A transfer would not do, because the
+			// other voters may be suspended too. The next iteration continues as a follower.
+			l.events = append(l.events, core.StepDown{})
+			due = false
+		}
 	}
 	switch {
 	case due:
@@ -147,15 +153,10 @@ func (l *Loop) stepRepair() {
 	}
 }
 
-// mayReplaceState reports whether a suspended member may continue from a copy at pos. Leader-only
-// tasks do not expect skipped entries, so a leader normally transfers leadership first. But it may
-// have no successor, and a copy of its own database skips nothing.
-func (l *Loop) mayReplaceState(status core.Status, pos group.Position) bool {
-	if status.Role != core.Leader {
-		return true
-	}
-	// A failed Apply may have written some of its entries.
-	return max(pos.Index, l.cfg.StateMachine.Position().Index) <= status.Applied
+// skipsEntries reports whether a state that is repaired from a copy at pos has entries that the
+// member has not seen applied. Those include the part of a batch that a failed Apply has written.
+func (l *Loop) skipsEntries(status core.Status, pos group.Position) bool {
+	return max(pos.Index, l.cfg.StateMachine.Position().Index) > status.Applied
 }
 
 // runRepair replaces the state if a repair is due.

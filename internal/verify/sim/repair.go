@@ -139,7 +139,7 @@ func (m *member) tickRepair() {
 		m.captured = m.disk.Crash(w.rng, disk.KeepAll)
 	case !source.up || source.paused || source.corruption.present || source.blank() ||
 		w.net.isCut(source.id, m.id):
-	case m.role == core.Leader && (c.failed || w.rng.IntN(2) == 0):
+	case m.role == core.Leader && w.rng.IntN(2) == 0:
 		m.step(core.TransferLeadership{To: source.id})
 	default:
 		m.repairFrom(source)
