@@ -28,6 +28,8 @@ const (
 // transferLeadership transfers leadership if this member is the leader. A failure is harmless, and
 // is expected when the whole cluster is being stopped. Any remaining members elect a new leader.
 func (n *Node) transferLeadership(ctx context.Context) {
+	// If the successor is being stopped too, it exits before it has continued the archive.
+	n.member.Archiver.FlushBriefly()
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	if err := n.member.Cluster.HandOver(ctx); err != nil {

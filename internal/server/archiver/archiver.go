@@ -144,7 +144,7 @@ func (a *Archiver) Start(tasks *supervisor.Supervisor) {
 	tasks.GoAfterCutover(a.Follow)
 	tasks.GoWhileLeader(a.write)
 	tasks.GoAfterCutover(func(ctx context.Context) { a.cfg.Group.runStandIn(ctx, a.write) })
-	tasks.BeforeStop(a.flushBriefly)
+	tasks.BeforeStop(a.FlushBriefly)
 }
 
 // write records the archive and tests restores until ctx is done.
@@ -160,10 +160,10 @@ func (a *Archiver) write(ctx context.Context) {
 // IsAhead is archive.Recorder.IsAhead.
 func (a *Archiver) IsAhead() bool { return a != nil && a.Recorder.IsAhead() }
 
-// flushBriefly makes a brief attempt to upload pending entries. The rest is uploaded after the next
-// start.
-func (a *Archiver) flushBriefly() {
-	if !a.cfg.Following() {
+// FlushBriefly makes a brief attempt to upload pending entries, if this member is recording. The
+// rest is uploaded by the next leader.
+func (a *Archiver) FlushBriefly() {
+	if a != nil && !a.cfg.Following() {
 		ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 		defer cancel()
 		a.Flush(ctx)
