@@ -203,6 +203,15 @@ func TestLongRejectionIsADefiniteResult(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.Close()
+			// All connections of this network have the same addresses, and one of them now closes.
+			other, err := hostclient.Dial(hosttest.Address("a"), options...)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, _ = c.Propose(within(t), []byte("1 x"))
+			_, _ = other.Propose(within(t), []byte("1 x"))
+			other.Close()
+			synctest.Wait()
 			command := fmt.Appendf(nil, "%d %s", test.count, test.text)
 			size := test.count * len(test.text)
 			_, err = c.Propose(within(t), command)

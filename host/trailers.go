@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"maps"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"unicode/utf8"
@@ -36,7 +38,47 @@ const (
 // its first HTTP/2 frame. grpc-go enforces that limit, but does not expose it.
 type trailerLimits struct {
 	credentials.TransportCredentials
-	byConn sync.Map // from connKey to int
+
+	mu sync.Mutex
+	// byConn has the announced limits. A call knows only the addresses of its connection, which
+	// are not unique on a Unix socket or in memory.
+	byConn map[connKey]map[*greetingConn]int
+}
+
+func (l *trailerLimits) add(c *greetingConn, limit int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.byConn == nil {
+		l.byConn = make(map[connKey]map[*greetingConn]int)
+	}
+	if l.byConn[c.key] == nil {
+		l.byConn[c.key] = make(map[*greetingConn]int)
+	}
+	l.byConn[c.key][c] = limit
+}
+
+func (l *trailerLimits) remove(c *greetingConn) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.byConn[c.key], c)
+	if len(l.byConn[c.key]) == 0 {
+		delete(l.byConn, c.key)
+	}
+}
+
+// limitOf returns the lowest limit among the connections that a call may have arrived on.
+func (l *trailerLimits) limitOf(ctx context.Context) int {
+	p, ok := peer.FromContext(ctx)
+	if !ok {
+		return defaultTrailerBytes
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	announced := l.byConn[keyOf(p.LocalAddr, p.Addr)]
+	if len(announced) == 0 {
+		return defaultTrailerBytes
+	}
+	return slices.Min(slices.Collect(maps.Values(announced)))
 }
 
 type connKey struct{ local, remote string }
@@ -82,13 +124,13 @@ func (c *greetingConn) examine() {
 	c.examined, c.greeting = true, nil
 	if settings, ok := frame.(*http2.SettingsFrame); ok {
 		if limit, announced := settings.Value(http2.SettingMaxHeaderListSize); announced {
-			c.limits.byConn.Store(c.key, int(min(limit, 1<<30)))
+			c.limits.add(c, int(min(limit, 1<<30)))
 		}
 	}
 }
 
 func (c *greetingConn) Close() error {
-	c.limits.byConn.Delete(c.key)
+	c.limits.remove(c)
 	return c.Conn.Close()
 }
 
@@ -97,13 +139,7 @@ func (l *trailerLimits) fit(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
-	limit := defaultTrailerBytes
-	if p, ok := peer.FromContext(ctx); ok {
-		if announced, ok := l.byConn.Load(keyOf(p.LocalAddr, p.Addr)); ok {
-			limit = announced.(int)
-		}
-	}
-	limit -= otherTrailerBytes
+	limit := l.limitOf(ctx) - otherTrailerBytes
 	s, isStatus := status.FromError(err)
 	if !isStatus {
 		s = status.FromContextError(err) // as the gRPC server does
