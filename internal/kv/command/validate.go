@@ -143,7 +143,7 @@ func checkOp(op *pb.RequestOp, depth int, left *int) error {
 // and a nested transaction may delete a key that an earlier one puts. It returns the keys that the
 // list puts and deletes.
 func checkOverlap(ops []*pb.RequestOp) (puts map[string]bool, dels spans, err error) {
-	puts = make(map[string]bool)
+	puts = make(map[string]bool, len(ops))
 	var deleted []span
 	for _, op := range ops {
 		if d := op.GetRequestDeleteRange(); d != nil {

@@ -68,7 +68,7 @@ type interval struct {
 type History struct {
 	second  atomic.Int64 // Unix time of the latest request
 	every   atomic.Uint32
-	sampled atomic.Uint32 // requests counted in that second
+	sampled atomic.Uint32 // requests and operations counted in that second
 
 	mu   sync.Mutex // guards the fields below
 	past []interval // oldest first; idle intervals are omitted
@@ -93,9 +93,7 @@ func (h *History) Count(now time.Time, r *Request) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.sampled.Add(1)%samplesPerHalving == 0 {
-		h.every.Store(min(2*max(every, 1), 1<<20))
-	}
+	h.noteSampleLocked()
 	h.rotateLocked(now)
 	t := tallyOf(r, r.Size, r.Write, weight)
 	h.total.add(t)
@@ -116,10 +114,17 @@ func (h *History) Count(now time.Time, r *Request) {
 		if !ok {
 			return
 		}
-		size := r.Size
+		size, weight := r.Size, weight
 		if req != r.Request {
 			size, _ = OfRequest(req)
 			size.Add(OfResponse(resp))
+			// A large transaction is always counted, so its operations are sampled in turn.
+			own := max(float64(every)/size.Cost, weight)
+			if own > weight && rand.Float64()*own >= weight {
+				return
+			}
+			weight = own
+			h.noteSampleLocked()
 		}
 		_, read := req.(*pb.RangeRequest)
 		if len(h.prefixes.rows) == maxTableRows {
@@ -128,6 +133,13 @@ func (h *History) Count(now time.Time, r *Request) {
 		}
 		h.prefixes.at(string(prefixOf(key, end))).add(tallyOf(r, size, !read, weight))
 	})
+}
+
+// noteSampleLocked halves the sampling rate after every samplesPerHalving samples.
+func (h *History) noteSampleLocked() {
+	if h.sampled.Add(1)%samplesPerHalving == 0 {
+		h.every.Store(min(2*max(h.every.Load(), 1), 1<<20))
+	}
 }
 
 func tallyOf(r *Request, size Size, write bool, weight float64) tally {
