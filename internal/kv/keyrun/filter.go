@@ -2,12 +2,12 @@ package keyrun
 
 import "github.com/cespare/xxhash/v2"
 
-// filter is a Bloom filter in which the bits of a key share one cache line. About 1% of its answers
-// are false positives.
+// filter is a Bloom filter in which the bits of a key share one cache line. About 0.5% of its
+// answers are false positives, and each of those costs a new key the read of a page.
 type filter []byte
 
 const (
-	filterBitsPerKey = 10
+	filterBitsPerKey = 12
 	filterProbes     = 6
 	filterLineBytes  = 64
 	filterLineBits   = 8 * filterLineBytes

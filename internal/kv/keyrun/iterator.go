@@ -102,15 +102,15 @@ func (it *Iterator) Find(key string, hash uint64) bool {
 	if i == len(it.run.sections) {
 		return false
 	}
-	f, pages, err := it.run.readSection(it.from, i)
+	content, err := it.run.readSection(it.from, i)
 	if err != nil {
 		it.fail(err)
 		return false
 	}
-	if !f.mayHave(hash) {
+	if !content.filter.mayHave(hash) {
 		return false
 	}
-	it.enterSection(i, pages)
+	it.enterSection(i, content.pages)
 	it.seekInPage(it.seekInSection(key, Newest), Newest)
 	return it.IsAt(key)
 }
@@ -182,7 +182,7 @@ func (it *Iterator) KeyAhead(key string, pages int) string {
 	}
 	for range pages {
 		if !it.nextPage() {
-			return it.run.sections[len(it.run.sections)-1].endKey
+			return it.run.ends.keys[len(it.run.sections)-1]
 		}
 	}
 	return string(it.spans.key)
@@ -190,9 +190,14 @@ func (it *Iterator) KeyAhead(key string, pages int) string {
 
 // sectionOf returns the first section that ends after a revision of a key.
 func (it *Iterator) sectionOf(key string, main int64) int {
-	sections := it.run.sections
-	return sort.Search(len(sections), func(i int) bool {
-		return sections[i].endsAfter(strings.Compare(sections[i].endKey, key), main)
+	first := it.run.ends.search(key)
+	keys, sections := it.run.ends.keys[first:], it.run.sections[first:]
+	// The changes of one key can fill many sections, but that is rare.
+	if len(keys) == 0 || keys[0] != key {
+		return first
+	}
+	return first + sort.Search(len(keys), func(i int) bool {
+		return sections[i].endsAfter(strings.Compare(keys[i], key), main)
 	})
 }
 
@@ -227,12 +232,12 @@ func (it *Iterator) openSection(i int) bool {
 	if i == len(it.run.sections) || it.err != nil {
 		return false
 	}
-	_, pages, err := it.run.readSection(it.from, i)
+	content, err := it.run.readSection(it.from, i)
 	if err != nil {
 		it.fail(err)
 		return false
 	}
-	it.enterSection(i, pages)
+	it.enterSection(i, content.pages)
 	return true
 }
 
@@ -249,7 +254,7 @@ func (it *Iterator) nextPage() bool {
 	if it.page == it.run.sections[it.section].lastPage {
 		next := it.section + 1
 		for next < len(it.run.sections) && !it.selected.selects(it.run.sections[next].span) {
-			if until := it.selected.Until; until != "" && it.run.sections[next].endKey > until {
+			if until := it.selected.Until; until != "" && it.run.ends.keys[next] > until {
 				return false
 			}
 			next++

@@ -30,6 +30,7 @@ type Run struct {
 	Changes, KeyBytes, SizeBytes int64
 
 	sections       []section
+	ends           endKeys // of the sections
 	directoryBytes int64
 	// The records of the first keptSections sections stay in memory once they have been read.
 	keptSections, keptBytes atomic.Int64
@@ -39,16 +40,21 @@ type Run struct {
 //
 //	filter length | filter | a block with the span of each page
 type section struct {
-	endKey string
 	span
 	weightBefore        int64 // of all earlier sections
 	firstPage, lastPage uint32
 	recordBytes         int64
-	record              atomic.Pointer[[]byte] // nil unless it is in memory
+	record              atomic.Pointer[sectionContent] // nil unless it is in memory
 }
 
-// sectionBytes is the approximate size of the section struct.
-const sectionBytes = 96
+// sectionContent is the decoded record of a section.
+type sectionContent struct {
+	filter filter
+	pages  []byte // a block
+}
+
+// sectionBytes is the approximate memory of a directory entry, without its key.
+const sectionBytes = 104
 
 // The Pebble key of a run's record is:
 //
@@ -160,13 +166,15 @@ func (r *Run) decodeDirectory(directory []byte) error {
 	r.sections = make([]section, count)
 	entries := blockReader{decoder: d}
 	firstPage := uint32(0)
+	keys := make([]string, 0, count)
 	for i := range r.sections {
 		if !entries.next() {
 			entries.fail()
 			break
 		}
 		s, body := &r.sections[i], decoder{rest: entries.body}
-		s.endKey, s.weightBefore, s.firstPage = string(entries.key), r.Weight, firstPage
+		keys = append(keys, string(entries.key))
+		s.weightBefore, s.firstPage = r.Weight, firstPage
 		s.span = body.span()
 		firstPage += uint32(body.number())
 		s.lastPage = firstPage - 1
@@ -176,34 +184,35 @@ func (r *Run) decodeDirectory(directory []byte) error {
 		}
 		r.Weight += s.weight
 		r.Last = max(r.Last, s.newest)
-		r.directoryBytes += sectionBytes + int64(len(s.endKey))
+		r.directoryBytes += sectionBytes + int64(len(entries.key))
 	}
 	if entries.malformed || len(entries.rest) > 0 {
 		return fmt.Errorf("%w: directory of run %d", ErrMalformed, r.ID)
 	}
+	r.ends = newEndKeys(keys)
 	return nil
 }
 
-// readSection returns the filter of a section, and the block that describes its pages.
-func (r *Run) readSection(from pebbledb.Reader, i int) (filter, []byte, error) {
+// readSection returns the record of a section.
+func (r *Run) readSection(from pebbledb.Reader, i int) (*sectionContent, error) {
 	s := &r.sections[i]
-	record := s.record.Load()
-	if record == nil {
-		read, err := r.read(nil, from, s.lastPage, sectionRecord)
-		if err != nil {
-			return nil, nil, err
-		}
-		record = &read
-		if int64(i) < r.keptSections.Load() && s.record.CompareAndSwap(nil, record) {
-			r.keptBytes.Add(s.recordBytes)
-		}
+	if content := s.record.Load(); content != nil {
+		return content, nil
 	}
-	d := decoder{rest: *record}
+	record, err := r.read(nil, from, s.lastPage, sectionRecord)
+	if err != nil {
+		return nil, err
+	}
+	d := decoder{rest: record}
 	f := d.bytes()
 	if len(f) == 0 || len(f)%filterLineBytes != 0 {
-		return nil, nil, fmt.Errorf("%w: section %d of run %d", ErrMalformed, i, r.ID)
+		return nil, fmt.Errorf("%w: section %d of run %d", ErrMalformed, i, r.ID)
 	}
-	return f, d.rest, nil
+	content := &sectionContent{filter: f, pages: d.rest}
+	if int64(i) < r.keptSections.Load() && s.record.CompareAndSwap(nil, content) {
+		r.keptBytes.Add(s.recordBytes)
+	}
+	return content, nil
 }
 
 // KeepSections lets the sections use up to maxBytes of memory, and returns what they leave of it.

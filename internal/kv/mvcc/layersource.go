@@ -32,7 +32,11 @@ func newLayerSource(l *layer, from pebbledb.Reader, windowBytes int64) *layerSou
 	keys.addTree(l.live)
 	keys.addTree(l.dead)
 	keys.seek("")
-	return &layerSource{layer: l, from: from, windowBytes: windowBytes, keys: keys}
+	capacity := min(int64(l.live.Len()+l.dead.Len()), windowBytes/windowEntryBytes+1)
+	return &layerSource{
+		layer: l, from: from, windowBytes: windowBytes, keys: keys,
+		window: make([]match, 0, capacity), values: make([][]byte, 0, capacity),
+	}
 }
 
 // Next implements keyrun.Source.
@@ -80,7 +84,7 @@ func (e *entry) hasInlineValue() bool { return !e.dead() && e.sized&valueBits <=
 // fill reads the next window.
 func (l *layerSource) fill() error {
 	l.window, l.values, l.next = l.window[:0], l.values[:0], 0
-	var missing []int
+	missing := make([]int, 0, cap(l.window))
 	var sizeBytes, missingBytes int64
 	for ; l.keys.entry != nil && sizeBytes <= l.windowBytes; l.keys.next() {
 		e := l.keys.entry

@@ -17,6 +17,10 @@ const (
 	// All runs are merged once the compacted revisions that they list are 1/garbageShare of the
 	// logical size. That bounds their disk space.
 	garbageShare = 2
+	// mergeBytesPerChange is the merging that each change allows without a pause: about what its
+	// rewrites at all levels take. Each run that awaits a merge slows down every write of a new key,
+	// so merges that paused during a bulk load would cost more than they save.
+	mergeBytesPerChange = 1 << 10
 )
 
 // mergeJob merges the runs in [first, end).
@@ -47,16 +51,18 @@ func (s *State) nextMergeLocked(purge bool) (first int, due bool) {
 	return first, due
 }
 
-// mergeRuns takes one step of the newest merge. A large merge takes minutes, so the runs that are
-// added meanwhile are merged first.
-func (s *State) mergeRuns(purge bool) error {
-	s.startMergeIfDue(purge)
+// mergeRuns advances the newest merge. A large merge takes minutes, so the runs that are added
+// meanwhile are merged first.
+func (s *State) mergeRuns() error {
 	last := len(s.work.merges) - 1
 	if last < 0 {
 		return nil // a write has changed the decision
 	}
 	job := s.work.merges[last]
-	run, err := s.writeStep(job.run.Step)
+	run, err := s.stepMerge(job)
+	for run == nil && err == nil && s.mayMergeAhead() {
+		run, err = s.stepMerge(job)
+	}
 	if run == nil || err != nil {
 		return err
 	}
@@ -70,6 +76,26 @@ func (s *State) mergeRuns(purge bool) error {
 			s.mergingRuns = s.work.merges[last-1].end
 		}
 	})
+}
+
+// stepMerge takes one step of a merge. It forgives most of a debt that has built up while no merge
+// was due. An addition to the debt that it overwrites only causes a pause.
+func (s *State) stepMerge(job *mergeJob) (*keyrun.Run, error) {
+	l := s.limits()
+	debt := min(s.mergeDebtBytes.Load(), l.layerBytes)
+	s.mergeDebtBytes.Store(max(debt-int64(l.stepBytes), 0))
+	return s.writeStep(job.run.Step)
+}
+
+// mergesLag reports whether merging should not pause. It is safe for concurrent use.
+func (s *State) mergesLag() bool {
+	return len(*s.runs.Load()) > manyRuns || s.mergeDebtBytes.Load() >= int64(s.limits().stepBytes)
+}
+
+// mayMergeAhead reports whether a merge should take another step without a new decision. A full
+// layer is more urgent.
+func (s *State) mayMergeAhead() bool {
+	return s.mergesLag() && s.layerBytes.Load() <= s.limits().layerBytes && s.isLockedByWriter()
 }
 
 func (s *State) startMergeIfDue(purge bool) {

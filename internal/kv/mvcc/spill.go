@@ -76,11 +76,11 @@ func (s *State) SpillDue() (due, urgent bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	step := s.nextStepLocked(false)
-	return step != noStep, step != noStep && (step != mergeRuns || len(s.disk.runs) > manyRuns)
+	return step != noStep, step != noStep && (step != mergeRuns || s.mergesLag())
 }
 
-// Spill takes one step of the work on the disk index, and reports whether there was any. It is safe
-// for concurrent use, and blocks a Writer only briefly.
+// Spill takes one step of the work on the disk index, or several while a Writer is active, and
+// reports whether there was any. It is safe for concurrent use, and blocks a Writer only briefly.
 func (s *State) Spill() (worked bool, err error) { return s.spill(false) }
 
 // Purge is like Spill, but also rewrites the runs if they list revisions that a compaction at the
@@ -111,13 +111,27 @@ func (s *State) spill(purge bool) (worked bool, err error) {
 		s.freezeIfDue()
 	case writeFrozen:
 		err = s.writeFrozen()
+		for err == nil && s.work.frozen != nil && s.isLockedByWriter() {
+			err = s.writeFrozen()
+		}
 	case mergeRuns:
-		err = s.mergeRuns(purge)
+		s.startMergeIfDue(purge)
+		err = s.mergeRuns()
 	}
 	if err != nil {
 		s.work.err = fmt.Errorf("failed to write the disk index: %w", err)
 	}
 	return step != noStep, s.work.err
+}
+
+// isLockedByWriter reports whether choosing the next step would have to wait. A job then continues
+// instead. Under a bulk load, it would otherwise take only one step for each batch of writes.
+func (s *State) isLockedByWriter() bool {
+	if !s.mu.TryRLock() {
+		return true
+	}
+	s.mu.RUnlock()
+	return false
 }
 
 // KeepUp makes the caller share the work of Spill if that falls behind the writes. The share is

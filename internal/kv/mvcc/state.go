@@ -97,6 +97,8 @@ type State struct {
 	spilling  sync.Mutex // guards work; acquired before pruning
 	work      spillWork
 	owedBytes int64 // the work that KeepUp may do; belongs to the goroutine that writes
+	// mergeDebtBytes is the merging that recent writes call for; see mergeBytesPerChange.
+	mergeDebtBytes atomic.Int64
 
 	pruning    sync.Mutex // guards removal and the summaries; acquired before mu
 	removal    removal

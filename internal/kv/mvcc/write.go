@@ -33,6 +33,7 @@ type Writer struct {
 	compacted, freed int64
 	err              error
 	writtenBytes     int64
+	changes          int64
 	// lowerKey and lower are the argument and the result of the last call of findLower. A
 	// transaction often compares a key, and then writes it.
 	lowerKey string
@@ -129,6 +130,7 @@ func (w *Writer) Commit() error {
 	s.bytes.Store(s.meta.bytes)
 	s.cache.markCommitted()
 	s.owedBytes += keepUpFactor * w.writtenBytes
+	s.mergeDebtBytes.Add(mergeBytesPerChange * w.changes)
 	return nil
 }
 
@@ -469,6 +471,7 @@ func (w *Writer) write(rev Revision, r record) {
 	sizeBytes := r.sizeBytes()
 	s.meta.bytes += sizeBytes
 	w.writtenBytes += sizeBytes + changeBytes
+	w.changes++
 	s.meta.roll(key, s.scratch, r.value)
 	w.fail(err)
 }

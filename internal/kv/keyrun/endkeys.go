@@ -1,0 +1,57 @@
+package keyrun
+
+import (
+	"encoding/binary"
+	"sort"
+	"strings"
+)
+
+// endKeys is the sorted list of the keys at which the sections of a run end. Every new key is
+// searched in every run, and comparing with a key of the list usually misses the CPU's caches. A
+// search therefore starts in a compact array with eight bytes of each.
+type endKeys struct {
+	keys []string
+	// prefix is common to all keys, and heads holds the bytes after it.
+	prefix string
+	heads  []uint64
+}
+
+func newEndKeys(keys []string) endKeys {
+	e := endKeys{keys: keys, heads: make([]uint64, len(keys))}
+	if len(keys) == 0 {
+		return e
+	}
+	e.prefix = keys[0]
+	for _, key := range keys { // a malformed directory may be out of order
+		for !strings.HasPrefix(key, e.prefix) {
+			e.prefix = e.prefix[:len(e.prefix)-1]
+		}
+	}
+	for i, key := range keys {
+		e.heads[i] = headOf(key[len(e.prefix):])
+	}
+	return e
+}
+
+// headOf returns the first eight bytes of s, padded with zeros. A lower string never has a higher
+// head.
+func headOf(s string) uint64 {
+	var head [8]byte
+	copy(head[:], s)
+	return binary.BigEndian.Uint64(head[:])
+}
+
+// search returns the position of the first end key that is not before key.
+func (e *endKeys) search(key string) int {
+	rest, inside := strings.CutPrefix(key, e.prefix)
+	switch {
+	case !inside && key < e.prefix:
+		return 0
+	case !inside:
+		return len(e.keys)
+	}
+	head := headOf(rest)
+	return sort.Search(len(e.heads), func(i int) bool {
+		return e.heads[i] > head || e.heads[i] == head && e.keys[i] >= key
+	})
+}
