@@ -199,6 +199,9 @@ func (l *Loop) startRead() {
 			return
 		}
 	}
+	if l.applier.Position().Config.IsQuorum(l.cfg.ID) {
+		d.expected = 0 // the only voter's reads cost no messages, so group commit saves nothing
+	}
 	now := l.cfg.Now()
 	if !probe && !l.readBatching.mayStart(now, l.floor.network.value, d, inflight) {
 		return

@@ -75,3 +75,19 @@ func TestClosedWindowWaitsOnlyForGroupCommit(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyVoterDoesNotDelayReads(t *testing.T) {
+	cfg := testConfig(t, 1)
+	cfg.Limits.WaitingReads = groupMinRequests
+	m := newManualMember(t, cfg)
+	m.tick(1)
+	m.readBatching.latencies = [latencySamples]time.Duration{time.Second, time.Second, time.Second}
+	for range groupMinRequests {
+		if err := m.BeginRead(new(Reading)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if alarm, err := m.RunOnce(); err != nil || !alarm.IsZero() {
+		t.Errorf("the reads wait until %v: %v", alarm, err)
+	}
+}
