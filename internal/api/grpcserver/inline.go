@@ -3,6 +3,7 @@ package grpcserver
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -55,6 +56,9 @@ type pendingCall struct {
 
 // inliner holds a connection's inline calls. conn.mu guards it.
 type inliner struct {
+	// slow is the number of calls that continue in runSlow. It needs no lock.
+	slow atomic.Int32
+
 	lanes   [lanes][]pendingCall
 	running bool          // runInline is running
 	armed   time.Time     // the deadline that runInline is waiting for; zero if none
@@ -252,6 +256,7 @@ func (c *conn) sendResult(p pendingCall, a callResult) {
 		st.openContext()
 		c.addGoroutine(st)
 		c.s.running.Add(1)
+		c.inliner.slow.Add(1)
 		go c.runSlow(p)
 		return
 	}
@@ -300,6 +305,7 @@ func (c *conn) runSlow(p pendingCall) {
 	defer c.s.running.Done()
 	growStack(0)
 	resp, err := p.call.Wait(p.st.ctx)
+	c.inliner.slow.Add(-1)
 	c.finishUnary(p.st, resp, err)
 }
 

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -564,6 +565,13 @@ func (c *conn) finishUnary(st *stream, resp any, err error) {
 		responseBuffers.put(home, b)
 	}
 	c.handlerDone(st)
+	if c.inliner.slow.Load() > 0 && !c.writing {
+		// Reads from disk start together, and usually take less time than a write to the socket.
+		// Those that are ready to run can share this write.
+		c.mu.Unlock()
+		runtime.Gosched()
+		c.mu.Lock()
+	}
 	c.flush()
 }
 
