@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/kvorum/kvorum/internal/kv/keyrun"
+	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
 // maxLayerBuildBytes limits the memory for building one layer of an index that does not fit.
@@ -20,6 +21,18 @@ type loader struct {
 	*State
 	opts     Options
 	progress loadProgress
+}
+
+// BuildDiskIndex indexes a database on disk if its records are too many for the Collector, which
+// must have seen all of them. A later Open then reads only the last ones.
+func (g *Collector) BuildDiskIndex(db pebbledb.DB, opts Options) error {
+	if !g.overflowed() {
+		return nil
+	}
+	if _, err := Open(db, opts); err != nil {
+		return err
+	}
+	return db.Flush()
 }
 
 // load builds the index. If the disk index does not match the records, it builds a new one.
@@ -129,6 +142,9 @@ func (l *loader) readInLayers() error {
 			return err
 		}
 		l.owedBytes = keepUpFactor * records.buildBytes()
+		if !more {
+			records.dropValues() // the layer stays in memory, where only the cache may hold values
+		}
 		if err := l.build(records.parts(minRebuildPart)); err != nil || !more {
 			return err
 		}
@@ -144,7 +160,8 @@ func (l *loader) readInLayers() error {
 	}
 }
 
-// readLayer reads the next whole transactions, and returns errStepFull if others follow.
+// readLayer reads the next whole transactions, and returns errStepFull if others follow. It keeps
+// the values that the run repeats, which would otherwise be read again in several passes.
 func (l *loader) readLayer() (records *Collector, last int64, err error) {
 	maxBytes := l.opts.BuildBytes
 	if maxBytes <= 0 || maxBytes > maxLayerBuildBytes {
@@ -161,6 +178,7 @@ func (l *loader) readLayer() (records *Collector, last int64, err error) {
 		}
 		last = rev.Main
 		records.addRecord(rev, r)
+		records.keepValue(r)
 		return l.progress.count()
 	})
 	return records, last, err

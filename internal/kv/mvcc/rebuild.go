@@ -93,8 +93,8 @@ type Collector struct {
 	// only counted, and Open reads them again.
 	MaxBytes int64
 
-	records, keyBytes int64
-	list              []loadedRecord
+	records, keyBytes, valueBytes int64
+	list                          []loadedRecord
 }
 
 // Add adds a Pebble record. Records must be added in key order. Add rejects the malformed records
@@ -131,8 +131,24 @@ func (g *Collector) addRecord(rev Revision, r record) {
 	g.list = appendLoaded(g.list, rev, r)
 }
 
+// keepValue gives the entry of the last record its value, if the disk index repeats that.
+func (g *Collector) keepValue(r record) {
+	if e := g.list[len(g.list)-1].entry; e.hasInlineValue() && r.omittedBytes == 0 {
+		e.value.Store(new(bytes.Clone(r.value)))
+		g.valueBytes += int64(len(r.value))
+	}
+}
+
+func (g *Collector) dropValues() {
+	for _, r := range g.list {
+		r.value.Store(nil)
+	}
+}
+
 // buildBytes estimates the memory for building an index of the records.
-func (g *Collector) buildBytes() int64 { return g.records*rebuildBytes + g.keyBytes }
+func (g *Collector) buildBytes() int64 {
+	return g.records*rebuildBytes + g.keyBytes + g.valueBytes
+}
 
 // overflowed reports whether Open has to read the database.
 func (g *Collector) overflowed() bool {
@@ -426,6 +442,7 @@ func (m *merger) join(newest loadedRecord) {
 			key: e.key, main: e.main, sub: e.sub, create: e.create, version: e.version,
 			sized: e.sized, more: e.more,
 		}
+		newest.value.Store(e.value.Load())
 	}
 	var list []olderRevision
 	for i, r := range m.revs {

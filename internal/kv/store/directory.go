@@ -321,14 +321,11 @@ func (g *generation) load(o Options, keys *mvcc.Collector) (group.Position, erro
 		ValueCacheBytes: o.ValueCacheBytes, Collector: keys, OnIndexBuild: o.OnIndexBuild,
 		OnLoadProgress: o.OnLoadProgress, BuildBytes: o.IndexBuildBytes,
 		SummaryBytes: o.SummaryBytes, Verify: o.verify, IndexBytes: o.IndexBytes,
-		ReadOnly: o.readOnly,
+		ReadOnly: o.readOnly, Readers: o.readers(),
 		OnRebuild: func(cause error) {
 			o.Logger.Info("rebuilding the key index on disk; the keys are not affected", "cause", cause)
 		},
 		Leased: func(key string, id int64) { g.leases.Move(key, 0, lease.ID(id)) },
-	}
-	if !o.Deterministic {
-		opts.Readers = min(runtime.GOMAXPROCS(0), maxRangeReaders)
 	}
 	if g.state, err = mvcc.Open(g.db, opts); err != nil {
 		return pos, err
@@ -336,6 +333,14 @@ func (g *generation) load(o Options, keys *mvcc.Collector) (group.Position, erro
 	g.checkpoints.now, g.checkpoints.revision = Checkpoint{pos.Index, g.state.Hash()},
 		g.state.Revision()
 	return pos, nil
+}
+
+// readers returns mvcc.Options.Readers.
+func (o Options) readers() int {
+	if o.Deterministic {
+		return 0
+	}
+	return min(runtime.GOMAXPROCS(0), maxRangeReaders)
 }
 
 // loadMetadata loads everything except the keys.

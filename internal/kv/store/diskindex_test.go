@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/internal/verify/sim/disk"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -59,6 +60,32 @@ func TestSnapshotsOmitTheDiskIndex(t *testing.T) {
 	}
 	if n := countDerived(t, to); n != 0 || dump(t, to) != dump(t, s) {
 		t.Errorf("the receiver has %d derived records, or different data", n)
+	}
+}
+
+// TestStageBuildsTheDiskIndex leaves little to Install, which blocks the Raft log.
+func TestStageBuildsTheDiskIndex(t *testing.T) {
+	s := storeWithDiskIndex(t, testOptions(vfs.NewMem()))
+	defer mustClose(t, s)
+	pos, stream := viewBytes(t, s)
+	opts := testOptions(vfs.NewMem())
+	opts.IndexBytes, opts.IndexBuildBytes = s.opts.IndexBytes, s.opts.IndexBuildBytes
+	to := mustCreate(t, opts)
+	defer mustClose(t, to)
+	if err := to.Stage(pos, bytes.NewReader(stream)); err != nil {
+		t.Fatal(err)
+	}
+	db, err := to.opts.openPebble(to.staged.Load().name, true, to.opts.newDiskMonitor())
+	if err != nil {
+		t.Fatal(err)
+	}
+	from, end := mvcc.DiskIndexRecords()
+	tables, err := db.Tables(pebbledb.Bounds{Lower: from, Upper: end})
+	if err := errors.Join(err, db.Close()); err != nil || len(tables) == 0 {
+		t.Errorf("the staged database has no disk index: %v", err)
+	}
+	if err := to.Install(pos); err != nil || dump(t, to) != dump(t, s) {
+		t.Errorf("the receiver has different data: %v", err)
 	}
 }
 

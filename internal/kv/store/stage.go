@@ -127,6 +127,9 @@ func (s *stager) receive(name string, pos group.Position, from io.Reader) (*mvcc
 	if err == nil {
 		err = checkReceived(db, pos)
 	}
+	if err == nil {
+		err = s.buildDiskIndex(db, keys)
+	}
 	if err != nil {
 		w.abandon()
 		return nil, errors.Join(err, db.Close())
@@ -135,6 +138,23 @@ func (s *stager) receive(name string, pos group.Position, from io.Reader) (*mvcc
 		return nil, fmt.Errorf("failed to write the received snapshot: %w", err)
 	}
 	return keys, s.db.opts.syncDir()
+}
+
+// buildDiskIndex indexes a received database that has too many keys for memory. That can take
+// minutes, for which Install would block the Raft log, as if its disk had stalled.
+func (s *stager) buildDiskIndex(db pebbledb.DB, keys *mvcc.Collector) error {
+	o, logged := s.db.opts, -1
+	return keys.BuildDiskIndex(db, mvcc.Options{
+		IndexBytes: o.IndexBytes, BuildBytes: keys.MaxBytes, SummaryBytes: o.SummaryBytes,
+		Readers: o.readers(), OnIndexBuild: o.OnIndexBuild,
+		OnLoadProgress: func(records, total int) error {
+			if tenths := 10 * records / total; tenths > logged {
+				logged = tenths
+				o.Logger.Info("indexing the received snapshot", "changes", records, "of", total)
+			}
+			return nil
+		},
+	})
 }
 
 // buildBytes returns the memory for building the index of a snapshot, or 0 for no limit. The
