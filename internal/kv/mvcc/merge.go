@@ -18,8 +18,8 @@ const (
 	// logical size. That bounds their disk space.
 	garbageShare = 2
 	// mergeBytesPerChange is the merging that each change allows without a pause: about what its
-	// rewrites at all levels take. Each run that awaits a merge slows down every write of a new key,
-	// so merges that paused during a bulk load would cost more than they save.
+	// rewrites at all levels take. Each run that awaits a merge slows down every write of a new
+	// key, so merges that paused during a bulk load would cost more than they save.
 	mergeBytesPerChange = 1 << 10
 )
 
