@@ -206,7 +206,7 @@ func (f files) hasCopy(e *Entry) bool {
 
 // hasData is Machine.HasData.
 func (f files) hasData() bool {
-	paths, err := f.unclaimed(new(view))
+	paths, err := f.clusterDirs(func(uint64, bool) bool { return true })
 	return len(paths) > 0 || err != nil
 }
 
@@ -223,12 +223,25 @@ func (f files) install(e *Entry, from string) error {
 }
 
 // unclaimed returns the directories that hold the data of no cluster that may run again.
-func (f files) unclaimed(v *view) (paths []string, err error) {
+func (f files) unclaimed(v *view) ([]string, error) {
+	return f.clusterDirs(func(id uint64, hasEntryFile bool) bool {
+		e := v.entries[id]
+		if e == nil {
+			return !hasEntryFile // if that could not be loaded, the cluster may well exist
+		}
+		return e.Phase == purged
+	})
+}
+
+// clusterDirs returns the directories of the clusters that are selected.
+func (f files) clusterDirs(
+	selected func(id uint64, hasEntryFile bool) bool,
+) (paths []string, err error) {
 	names, err := f.list(f.dir)
 	for _, name := range names {
 		if match := clusterFile.FindStringSubmatch(name); match != nil && match[2] == "" {
 			id, _ := strconv.ParseUint(match[1], 16, 64) // matched above
-			if e := v.entries[id]; e == nil || e.Phase == purged {
+			if selected(id, slices.Contains(names, name+".json")) {
 				paths = append(paths, f.fs.PathJoin(f.dir, name))
 			}
 		}
