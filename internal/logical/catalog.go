@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/diskerr"
 )
 
 const (
@@ -40,6 +41,9 @@ type catalog struct {
 
 	mu     sync.Mutex
 	stored map[uint64]stored
+	// unread maps a record's ID to the machine's copy of it, while that file has a read error that
+	// may pass. It is not replaced meanwhile, because it may be newer than the catalog.
+	unread map[uint64]string
 	// seen holds the records that have been processed, and recorded their entries.
 	seen     map[uint64]string
 	recorded map[uint64]*Entry
@@ -53,24 +57,71 @@ type catalog struct {
 	contested sync.Map
 }
 
-// load reads the entries that the machine has on disk.
+// load reads the entries and the drained machines that the machine has on disk.
 func (c *catalog) load() error {
-	all, unreadable, err := c.files.load()
-	c.stored = make(map[uint64]stored)
+	paths, err := c.files.entryPaths()
+	paths[drainedRecord] = c.files.drainsPath()
+	c.stored, c.unread = make(map[uint64]stored), make(map[uint64]string)
 	c.seen, c.recorded = make(map[uint64]string), make(map[uint64]*Entry)
-	for _, s := range all {
-		c.stored[s.ID] = s
-	}
-	for id, err := range unreadable {
-		c.log.Error("the entry of a logical cluster is corrupt; waiting for the catalog's copy",
-			"error", err)
-		c.problems.Store(id, err)
-	}
-	if err := c.files.loadDrains(&c.ownDrains); err != nil {
-		c.log.Warn("failed to read the drained machines; using the catalog's", "error", err)
+	for id, path := range paths {
+		if err := c.readLocked(id, path); err != nil {
+			c.log.Error("failed to read the machine's copy of the catalog", "path", path,
+				"error", err)
+		}
 	}
 	c.publishLocked()
 	return err
+}
+
+// readLocked reads the machine's copy of a record, and keeps unread and problems up to date.
+func (c *catalog) readLocked(id uint64, path string) (err error) {
+	if id == drainedRecord {
+		err = c.files.loadDrains(&c.ownDrains)
+	} else {
+		var s stored
+		if s, err = c.files.read(path); err == nil {
+			c.stored[s.ID] = s
+		}
+	}
+	delete(c.unread, id)
+	switch {
+	case err == nil:
+		c.problems.Delete(id)
+	case diskerr.IsTemporary(err):
+		c.unread[id] = path
+		err = fmt.Errorf("failed to read %s: %w; check the disk, and delete the file if it "+
+			"remains unreadable", path, err)
+		c.problems.Store(id, err)
+	case id == drainedRecord || diskerr.IsAbsent(err):
+		// The catalog need not have this record, so nothing might ever end the problem.
+		c.problems.Delete(id)
+	default:
+		err = fmt.Errorf("failed to read %s: %w; waiting for the catalog's copy", path, err)
+		c.problems.Store(id, err)
+	}
+	return err
+}
+
+// rereadLocked retries the unread files. It returns the IDs of those that it has read.
+func (c *catalog) rereadLocked() (ids []uint64) {
+	for id, path := range c.unread {
+		if c.readLocked(id, path) != nil {
+			continue
+		}
+		ids = append(ids, id)
+		if _, isEntry := c.stored[id]; isEntry {
+			// The gate has not examined this entry, so clients wait until the catalog agrees.
+			c.contested.LoadOrStore(id, "")
+		}
+	}
+	return ids
+}
+
+// hasUnread reports whether follow has files to retry.
+func (c *catalog) hasUnread() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.unread) > 0
 }
 
 // replay passes the loaded entries to received.
@@ -103,10 +154,13 @@ func (c *catalog) follow() (version uint64, ahead []*Entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	catalog := c.roster.root().State().Catalog()
+	reread := c.rereadLocked()
 	changed := c.changedLocked(catalog.Records)
 	for _, id := range changed {
 		record := catalog.Records[id]
-		if err := c.takeLocked(id, record); err != nil {
+		if err := c.takeLocked(id, record); errors.Is(err, errUnread) {
+			continue // readLocked has reported the cause
+		} else if err != nil {
 			if _, logged := c.problems.Swap(id, err); !logged {
 				c.log.Error("failed to process a record of the catalog of logical clusters",
 					"error", err)
@@ -115,6 +169,11 @@ func (c *catalog) follow() (version uint64, ahead []*Entry) {
 		}
 		c.seen[id] = record
 		c.problems.Delete(id)
+	}
+	for _, id := range reread {
+		if !slices.Contains(changed, id) {
+			changed = append(changed, id)
+		}
 	}
 	if len(changed) > 0 {
 		c.publishLocked()
@@ -153,14 +212,22 @@ func (c *catalog) changedLocked(records map[uint64]string) []uint64 {
 	return append(first, last...)
 }
 
+// errUnread means that a record has to wait until the machine's copy of it has been read.
+var errUnread = errors.New("the machine's copy of the record is unread")
+
 // takeLocked processes one record. If only saving it fails, it takes effect nevertheless, so that a
 // full disk does not keep an operator from moving clusters away.
 func (c *catalog) takeLocked(id uint64, record string) error {
+	_, unread := c.unread[id]
 	if id == drainedRecord {
-		err := c.drains.decode([]byte(record))
-		if err != nil || c.drains.Version < c.ownDrains.Version &&
-			!slices.Equal(c.drains.Machines, c.ownDrains.Machines) {
+		switch err := c.drains.decode([]byte(record)); {
+		case err != nil:
 			return err
+		case unread:
+			return errUnread
+		case c.drains.Version < c.ownDrains.Version &&
+			!slices.Equal(c.drains.Machines, c.ownDrains.Machines):
+			return nil // restoreDrains decides
 		}
 		return c.keepDrainsLocked()
 	}
@@ -173,6 +240,9 @@ func (c *catalog) takeLocked(id uint64, record string) error {
 		return fmt.Errorf("invalid record of logical cluster %x: %v", id, err)
 	}
 	c.recorded[id] = e
+	if unread {
+		return errUnread
+	}
 	next := stored{Entry: e}
 	if old, ok := c.stored[id]; ok {
 		switch old.receptionOf(e) {
@@ -188,10 +258,6 @@ func (c *catalog) takeLocked(id uint64, record string) error {
 		}
 		names, err := c.files.list(c.files.clusterDir(e))
 		next = old.receive(e, len(names) > 0 || err != nil, time.Now())
-	} else if path := c.files.clusterDir(e) + ".json"; c.files.mayBePending(path) {
-		// Only this file records that the cluster was recovered here.
-		return fmt.Errorf("%s was unreadable at startup: check the disk, delete the file if it "+
-			"remains unreadable, and restart the member", path)
 	}
 	c.stored[id] = next
 	return c.files.save(next)

@@ -183,34 +183,47 @@ func TestFailureOfADatabaseIsConfined(t *testing.T) {
 	}
 }
 
-func TestReadErrorKeepsARecoveredEntry(t *testing.T) {
+// TestReadErrorKeepsTheMachinesCopy has a machine whose records are newer than the catalog's.
+func TestReadErrorKeepsTheMachinesCopy(t *testing.T) {
 	for fault := range readfault.Each() {
 		disk := files{vfs.NewMem(), "clusters"}
 		old := Entry{ID: 7, Name: "a", Phase: active, Machines: []string{"m1"}, Version: 1}
 		recovered := old
 		recovered.Version++
-		if err := disk.save(stored{Entry: &recovered, pending: true}); err != nil {
+		if err := errors.Join(disk.save(stored{Entry: &recovered, pending: true}),
+			disk.saveJSON(disk.drainsPath(), drainList{2, []string{"m2"}})); err != nil {
 			t.Fatal(err)
 		}
 		c := &catalog{published: func(*view) {}}
-		c.files, c.log = files{fault.On(disk.fs), disk.dir}, slog.New(slog.DiscardHandler)
-		faulty := c.files.fs
+		c.log = slog.New(slog.DiscardHandler)
 		// A failed read is repeated, so the error must last until the catalog is loaded.
-		c.files.fs = errorfs.Wrap(faulty, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		lasting := errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if err := fault.Err(); err != nil && strings.Contains(err.Error(), op.Path) {
 				return err
 			}
 			return nil
-		}))
-		err := c.load()
-		c.files.fs = faulty
-		if err == nil {
-			err = c.takeLocked(old.ID, encode(&old))
+		})
+		c.files = files{errorfs.Wrap(fault.On(disk.fs), lasting), disk.dir}
+		if c.load() != nil {
+			continue // the machine does not start
 		}
-		affected := fault.Err() != nil && !strings.Contains(fault.Err().Error(), disk.drainsPath())
-		if all, _, _ := disk.load(); len(all) != 1 || !all[0].pending || (err != nil) != affected {
-			t.Errorf("%v: %v, and the disk has %+v", fault.Err(), err, all)
+		c.files = disk
+		take := func() error {
+			return errors.Join(c.takeLocked(old.ID, encode(&old)),
+				c.takeLocked(drainedRecord, encode(drainList{Version: 1})))
 		}
+		if err := take(); errors.Is(err, errUnread) != (fault.Err() != nil) {
+			t.Errorf("%v: before the file is read again: %v", fault.Err(), err)
+		}
+		reread := c.rereadLocked()
+		if err := take(); err != nil || !c.stored[old.ID].pending || c.ownDrains.Version != 2 ||
+			c.isContested(old.ID) != slices.Contains(reread, old.ID) {
+			t.Errorf("%v: %v, with %+v and %+v", fault.Err(), err, c.stored, c.ownDrains)
+		}
+		c.problems.Range(func(_, problem any) bool {
+			t.Errorf("%v: the problem remains: %v", fault.Err(), problem)
+			return true
+		})
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -79,19 +80,26 @@ type stored struct {
 	recoveredBy group.MemberID
 }
 
+// entryPaths returns the files of the entries, by cluster ID.
+func (f files) entryPaths() (map[uint64]string, error) {
+	names, err := f.list(f.dir)
+	paths := make(map[uint64]string)
+	for _, name := range names {
+		if match := clusterFile.FindStringSubmatch(name); match != nil && match[2] != "" {
+			id, _ := strconv.ParseUint(match[1], 16, 64) // matched above
+			paths[id] = f.fs.PathJoin(f.dir, name)
+		}
+	}
+	return paths, err
+}
+
 // load reads all entries. unreadable has the errors of the other files, by cluster ID.
 func (f files) load() (all []stored, unreadable map[uint64]error, err error) {
-	names, err := f.list(f.dir)
+	paths, err := f.entryPaths()
 	unreadable = make(map[uint64]error)
-	for _, name := range names {
-		match := clusterFile.FindStringSubmatch(name)
-		if match == nil || match[2] == "" {
-			continue
-		}
-		id, _ := strconv.ParseUint(match[1], 16, 64) // matched above
-		path := f.fs.PathJoin(f.dir, name)
-		if s, err := f.read(path); err != nil {
-			unreadable[id] = fmt.Errorf("failed to read %s: %w", path, err)
+	for _, id := range slices.Sorted(maps.Keys(paths)) {
+		if s, err := f.read(paths[id]); err != nil {
+			unreadable[id] = fmt.Errorf("failed to read %s: %w", paths[id], err)
 		} else {
 			all = append(all, s)
 		}
@@ -114,14 +122,6 @@ func (f files) readFile(path string) ([]byte, error) {
 	}
 	defer file.Close()
 	return io.ReadAll(io.LimitReader(file, maxEntryFileBytes))
-}
-
-// mayBePending reports whether a file has a pending entry, or may have one after a read error has
-// passed.
-func (f files) mayBePending(path string) bool {
-	data, err := f.readFile(path)
-	s, corrupt := decodeEntryFile(data)
-	return diskerr.IsTemporary(err) || (corrupt == nil && s.pending)
 }
 
 func (f files) drainsPath() string { return f.fs.PathJoin(f.dir, "DRAINED") }

@@ -175,7 +175,8 @@ func (m *Machine) runCatalog() {
 			chores = time.Now()
 		}
 		var again <-chan time.Time
-		if len(m.catalog.view().entries) > 0 || m.catalog.hasNewerDrains() {
+		if len(m.catalog.view().entries) > 0 || m.catalog.hasNewerDrains() ||
+			m.catalog.hasUnread() {
 			again = time.After(catalogInterval)
 		}
 		select {

@@ -36,6 +36,8 @@ func TestSimulatedDrills(t *testing.T) {
 			"1+0 logical archive waldir: copy-directory, unmounted-log, recover-set-aside",
 			"2+0 logical budget waldir: storage-errors 2 at 3 +2.871s for 11.04s, " +
 				"storage-errors 1 at 8 +205ms for 25.4s, new-disks",
+			"2+0 logical archive waldir: read-errors 1 at 6 +9ms for 24.32s, " +
+				"read-errors 1 at 2 +8ms for 1.56s, restore-archive",
 		},
 		Generate: generateStory, Run: runStory, Swept: sweptStories(t),
 		Accepts: func(story string) bool { return strings.Contains(story, "+") },
