@@ -31,8 +31,8 @@ func (f match) responseBytes(withoutValue bool) int64 {
 }
 
 // RangeBytes estimates the memory that Range needs for req, from the index alone. It
-// stops counting above maxBytes. A sorted or filtered request counts all keys of its
-// range, because all of them may be loaded.
+// stops counting above maxBytes. A sorted or filtered request counts all keys that may
+// be loaded, which can be all of its range.
 func (s *State) RangeBytes(req *pb.RangeRequest, maxBytes int64) int64 {
 	if len(req.RangeEnd) == 0 && s.UsesDiskIndex() {
 		return s.keyResponseBytes(req)
@@ -92,8 +92,12 @@ func (s *State) rangeBytesLocked(
 		seen++
 		return size <= maxBytes && (limit == 0 || taken < limit) && seen != maxEntries
 	}
-	// The read itself reports an error.
-	_ = s.ascendAt(intervalOf(req.Key, req.RangeEnd), at, false, visit)
+	// The read itself reports any error.
+	iv := intervalOf(req.Key, req.RangeEnd)
+	if maxEntries == 0 {
+		iv, _, _ = s.tailOf(context.Background(), req, iv, at)
+	}
+	_ = s.ascendAt(iv, at, false, visit)
 	return size, maxEntries == 0 || seen < maxEntries
 }
 

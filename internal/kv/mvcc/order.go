@@ -86,6 +86,12 @@ func (p *plan) finish(req *pb.RangeRequest, kvs []*mvccpb.KeyValue) *Result {
 	return r
 }
 
+// hasFilter reports whether req selects pairs by their revisions.
+func hasFilter(req *pb.RangeRequest) bool {
+	return req.MinModRevision != 0 || req.MaxModRevision != 0 ||
+		req.MinCreateRevision != 0 || req.MaxCreateRevision != 0
+}
+
 // isFiltered reports whether req excludes a pair with these revisions.
 func isFiltered(req *pb.RangeRequest, create, mod int64) bool {
 	return req.MinModRevision != 0 && mod < req.MinModRevision ||

@@ -74,8 +74,7 @@ func (s *State) keep(p *plan, kvs []*mvccpb.KeyValue) {
 func fetchLimit(req *pb.RangeRequest) int {
 	inKeyOrder := req.SortOrder == pb.RangeRequest_NONE ||
 		req.SortOrder == pb.RangeRequest_ASCEND && req.SortTarget == pb.RangeRequest_KEY
-	if !inKeyOrder || req.MinModRevision != 0 || req.MaxModRevision != 0 ||
-		req.MinCreateRevision != 0 || req.MaxCreateRevision != 0 || req.Limit <= 0 {
+	if !inKeyOrder || hasFilter(req) || req.Limit <= 0 {
 		return 0
 	}
 	return int(min(req.Limit, 1<<40)) + 1
@@ -180,7 +179,12 @@ func (s *State) planLocked(
 		e, err := s.findAt(iv.start, at)
 		p.addKey(req, e, at)
 		return p, err
-	case at == s.meta.revision && !s.isLayered():
+	case maxEntries == 0:
+		if iv, p.count, err = s.tailOf(ctx, req, iv, at); err != nil {
+			return nil, err
+		}
+	}
+	if at == s.meta.revision && !s.isLayered() {
 		return p, p.addCurrent(req, s.live, iv, maxEntries)
 	}
 	limit, seen := fetchLimit(req), 0
@@ -218,11 +222,11 @@ func (s *State) planLocked(
 
 // addCurrent completes the plan from a tree that has all existing keys.
 func (p *plan) addCurrent(req *pb.RangeRequest, live *tree, iv interval, maxEntries int) error {
-	p.count = int64(live.count(iv))
+	want, limit := live.count(iv), fetchLimit(req)
+	p.count += int64(want)
 	if req.CountOnly {
 		return nil
 	}
-	want, limit := int(p.count), fetchLimit(req)
 	if limit > 0 {
 		want = min(want, limit)
 	}

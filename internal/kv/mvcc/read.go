@@ -89,8 +89,7 @@ func (s *State) RangeInMemory(req *pb.RangeRequest) *Result {
 // revision. Sort order and limit have no effect on such a read.
 func isGet(req *pb.RangeRequest) bool {
 	return len(req.RangeEnd) == 0 && req.Revision <= 0 && !req.KeysOnly && !req.CountOnly &&
-		req.MinModRevision == 0 && req.MaxModRevision == 0 && req.MinCreateRevision == 0 &&
-		req.MaxCreateRevision == 0
+		!hasFilter(req)
 }
 
 // get serves a request that satisfies isGet, and allocates the result in one piece. It returns nil

@@ -1,0 +1,60 @@
+package mvcc
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+)
+
+// TestLastKeys compares descending ranges that have a limit with those that have none.
+func TestLastKeys(t *testing.T) {
+	const keys = 4000
+	for name, opts := range map[string]Options{"memory": {}, "disk": {IndexBytes: 64 << 10}} {
+		s := openState(t, openDB(t), opts)
+		putKeys(t, s, 0, keys)
+		revisions := []int64{s.Revision() / 2, s.Revision(), 0}
+		write(t, s, func(w *Writer) {
+			w.Put([]byte(highKey+"\xff"), nil, 0)
+			for _, gap := range [][2]int{{keys - 5, keys - 2}, {2000, 2900}} {
+				_, _, err := w.DeleteRange(numberedKey(gap[0]), numberedKey(gap[1]), false)
+				must(t, err)
+			}
+		})
+		r := rand.New(rand.NewPCG(1, 2))
+		for range 60 {
+			req := &pb.RangeRequest{
+				Key: numberedKey(r.IntN(keys / 4)), RangeEnd: numberedKey(r.IntN(keys * 5 / 4)),
+				Revision: revisions[r.IntN(3)], SortOrder: pb.RangeRequest_DESCEND, KeysOnly: true,
+			}
+			if r.IntN(4) == 0 {
+				req.RangeEnd = []byte{0}
+			}
+			all, err := s.Range(t.Context(), req)
+			must(t, err)
+			req.Limit = 1 + r.Int64N(8)
+			got, err := s.Range(t.Context(), req)
+			must(t, err)
+			want := all.KVs[:min(len(all.KVs), int(req.Limit))]
+			same := func(a, b *mvccpb.KeyValue) bool { return proto.Equal(a, b) }
+			if got.Count != all.Count || got.More != (all.Count > req.Limit) ||
+				!slices.EqualFunc(got.KVs, want, same) {
+				t.Errorf("%s: %v returned %+v, want %v of %d", name, req, got, want, all.Count)
+			}
+		}
+
+		last := &pb.RangeRequest{
+			Key: []byte("key/"), RangeEnd: []byte("key0"), Limit: 1,
+			SortOrder: pb.RangeRequest_DESCEND,
+		}
+		p, err := s.plan(t.Context(), last, nil)
+		must(t, err)
+		p.release()
+		if size := s.RangeBytes(last, 1<<30); len(p.matches) != 2 || size > 3*ResponseBytes(16) {
+			t.Errorf("%s: the last key takes %d matches and %d bytes", name, len(p.matches), size)
+		}
+	}
+}
