@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 )
 
@@ -42,7 +43,8 @@ type catalog struct {
 	mu     sync.Mutex
 	stored map[uint64]stored
 	// unread maps a record's ID to the machine's copy of it, while that file has a read error that
-	// may pass. It is not replaced meanwhile, because it may be newer than the catalog.
+	// may pass. It is not replaced meanwhile, because it may be newer than the catalog. The view
+	// has the catalog's entry instead, but no local member runs.
 	unread map[uint64]string
 	// seen holds the records that have been processed, and recorded their entries.
 	seen     map[uint64]string
@@ -102,15 +104,16 @@ func (c *catalog) readLocked(id uint64, path string) (err error) {
 	return err
 }
 
-// rereadLocked retries the unread files. It returns the IDs of those that it has read.
+// rereadLocked retries the unread files, and returns the IDs of those that are no longer unread.
+// The gate has not examined their entries, so the root's member must have caught up.
 func (c *catalog) rereadLocked() (ids []uint64) {
 	for id, path := range c.unread {
-		if c.readLocked(id, path) != nil {
+		if diskerr.IsTemporary(c.readLocked(id, path)) {
 			continue
 		}
 		ids = append(ids, id)
 		if _, isEntry := c.stored[id]; isEntry {
-			// The gate has not examined this entry, so clients wait until the catalog agrees.
+			// Clients wait until the catalog agrees with the entry.
 			c.contested.LoadOrStore(id, "")
 		}
 	}
@@ -142,7 +145,16 @@ func (c *catalog) publishLocked() {
 	for id, s := range c.stored {
 		entries[id] = s.Entry
 	}
+	incomplete := false
+	for id := range c.unread {
+		if e := c.recorded[id]; e != nil {
+			entries[id] = e // its names and port are taken, and its clients are not the root's
+		} else if id != drainedRecord {
+			incomplete = true
+		}
+	}
 	v := newView(entries, c.drains.Machines)
+	v.incomplete = incomplete
 	v.removed, v.ownDrains = c.machines.removed(), c.ownDrains.Version
 	c.latest.Store(v)
 	c.published(v)
@@ -153,8 +165,11 @@ func (c *catalog) publishLocked() {
 func (c *catalog) follow() (version uint64, ahead []*Entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	var reread []uint64
+	if chans.IsClosed(c.roster.root().Ready()) {
+		reread = c.rereadLocked()
+	}
 	catalog := c.roster.root().State().Catalog()
-	reread := c.rereadLocked()
 	changed := c.changedLocked(catalog.Records)
 	for _, id := range changed {
 		record := catalog.Records[id]

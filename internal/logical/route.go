@@ -81,10 +81,10 @@ func (r *router) divert(v *view, port *Entry, state *tls.ConnectionState) func(n
 	e, err := v.route(port, state)
 	if e == nil && err == nil {
 		// A name that seems to select no cluster may be in the entry that cannot be read.
-		if !r.lacksEntries(v) {
+		if mayBeNamed := v.incomplete && state != nil; !mayBeNamed && !r.lacksEntries(v) {
 			return nil
 		}
-		err = errors.New("the client may belong to a logical cluster whose entry is corrupt")
+		err = errors.New("the client may belong to a logical cluster whose entry is unreadable")
 	}
 	return func(conn net.Conn) {
 		if err != nil {
