@@ -191,6 +191,10 @@ type snapshotReader struct {
 	rest  []byte     // unread part of chunk
 }
 
+// Context ends when the transfer is canceled. A state machine that continues to work after its last
+// read can stop then.
+func (s *snapshotReader) Context() context.Context { return s.r.ctx }
+
 // Read implements io.Reader.
 func (s *snapshotReader) Read(p []byte) (int, error) {
 	if s.chunk == nil {

@@ -3,6 +3,7 @@ package store
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -60,6 +61,36 @@ func TestSnapshotsOmitTheDiskIndex(t *testing.T) {
 	}
 	if n := countDerived(t, to); n != 0 || dump(t, to) != dump(t, s) {
 		t.Errorf("the receiver has %d derived records, or different data", n)
+	}
+}
+
+// canceledTransfer is a snapshot that has arrived completely, but is no longer wanted.
+type canceledTransfer struct{ *bytes.Reader }
+
+func (canceledTransfer) Context() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}
+
+func TestCanceledTransferEndsTheIndexBuild(t *testing.T) {
+	opts := testOptions(vfs.NewMem())
+	s := mustCreate(t, opts)
+	defer mustClose(t, s)
+	for i := range 17_000 { // enough for one report of progress
+		mustApply(t, s, put(fmt.Sprint("key", i), "value"))
+	}
+	pos, stream := viewBytes(t, s)
+	opts = testOptions(vfs.NewMem())
+	opts.IndexBytes, opts.IndexBuildBytes = 256<<10, 512<<10
+	to := mustCreate(t, opts)
+	defer mustClose(t, to)
+	err := to.Stage(pos, canceledTransfer{bytes.NewReader(stream)})
+	if !errors.Is(err, context.Canceled) {
+		t.Errorf("the build ignored the end of its transfer: %v", err)
+	}
+	if err := to.Stage(pos, bytes.NewReader(stream)); err != nil {
+		t.Errorf("the next transfer failed: %v", err)
 	}
 }
 

@@ -128,7 +128,7 @@ func (s *stager) receive(name string, pos group.Position, from io.Reader) (*mvcc
 		err = checkReceived(db, pos)
 	}
 	if err == nil {
-		err = s.buildDiskIndex(db, keys)
+		err = s.buildDiskIndex(transferContext(from), db, keys)
 	}
 	if err != nil {
 		w.abandon()
@@ -140,9 +140,18 @@ func (s *stager) receive(name string, pos group.Position, from io.Reader) (*mvcc
 	return keys, s.db.opts.syncDir()
 }
 
+// transferContext returns a context that ends if the transfer of a snapshot is canceled, as after
+// an election. Only the transport's readers have one.
+func transferContext(from io.Reader) context.Context {
+	if transfer, ok := from.(interface{ Context() context.Context }); ok {
+		return transfer.Context()
+	}
+	return context.Background()
+}
+
 // buildDiskIndex indexes a received database that has too many keys for memory. That can take
 // minutes, for which Install would block the Raft log, as if its disk had stalled.
-func (s *stager) buildDiskIndex(db pebbledb.DB, keys *mvcc.Collector) error {
+func (s *stager) buildDiskIndex(ctx context.Context, db pebbledb.DB, keys *mvcc.Collector) error {
 	o, logged := s.db.opts, -1
 	return keys.BuildDiskIndex(db, mvcc.Options{
 		IndexBytes: o.IndexBytes, BuildBytes: keys.MaxBytes, SummaryBytes: o.SummaryBytes,
@@ -152,7 +161,7 @@ func (s *stager) buildDiskIndex(db pebbledb.DB, keys *mvcc.Collector) error {
 				logged = tenths
 				o.Logger.Info("indexing the received snapshot", "changes", records, "of", total)
 			}
-			return nil
+			return context.Cause(ctx)
 		},
 	})
 }
