@@ -84,9 +84,19 @@ func (s *State) rangeBytesLocked(
 	}
 	limit, withoutValue := fetchLimit(req), needsNoValues(req)
 	seen, taken := 0, 0
+	// Of a request for the last keys, only those and one more are loaded; see plan.narrow.
+	var lastBytes []int64
+	if wantsLastKeys(req) && req.Limit < shortScan {
+		lastBytes = make([]int64, req.Limit+1)
+	}
 	visit := func(e *entry) bool {
 		if rev, ok := e.at(at); ok {
-			size += match{e, rev}.responseBytes(withoutValue)
+			if loaded := (match{e, rev}).responseBytes(withoutValue); lastBytes == nil {
+				size += loaded
+			} else {
+				size += s.matchBytes(e)
+				lastBytes[taken%len(lastBytes)] = loaded
+			}
 			taken++
 		}
 		seen++
@@ -98,7 +108,18 @@ func (s *State) rangeBytesLocked(
 		iv, _, _ = s.tailOf(context.Background(), req, iv, at)
 	}
 	_ = s.ascendAt(iv, at, false, visit)
+	for _, loaded := range lastBytes {
+		size += loaded
+	}
 	return size, maxEntries == 0 || seen < maxEntries
+}
+
+// matchBytes returns the memory that a plan needs for a key whose value is not loaded.
+func (s *State) matchBytes(e *entry) int64 {
+	if s.isLayered() {
+		return storedMatchBytes + int64(len(e.key))
+	}
+	return matchBytes
 }
 
 // needsNoValues reports whether a read can be served without loading values.

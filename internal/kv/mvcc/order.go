@@ -12,7 +12,7 @@ import (
 // narrow drops the matches that finish would drop, if the index suffices to find them. Their values
 // are then not read. One match beyond the limit remains, so that finish sets More.
 func (p *plan) narrow(req *pb.RangeRequest) {
-	if !p.isLatest() {
+	if !wantsLastKeys(req) && !p.isLatest() { // the order of keys needs no metadata
 		return
 	}
 	p.matches = slices.DeleteFunc(p.matches, func(m match) bool {

@@ -13,13 +13,18 @@ const (
 	highKey = "\xff\xff\xff\xff"
 )
 
+// wantsLastKeys reports whether req returns only the req.Limit last keys of its range.
+func wantsLastKeys(req *pb.RangeRequest) bool {
+	return req.SortOrder == pb.RangeRequest_DESCEND && req.SortTarget == pb.RangeRequest_KEY &&
+		req.Limit > 0 && !req.CountOnly && !hasFilter(req)
+}
+
 // tailOf returns the part of iv that req needs, and the number of keys before that part. Only a
 // request for the last keys of a large range needs less than iv. s must be pinned or locked.
 func (s *State) tailOf(
 	ctx context.Context, req *pb.RangeRequest, iv interval, at int64,
 ) (tail interval, skipped int64, err error) {
-	if req.SortOrder != pb.RangeRequest_DESCEND || req.SortTarget != pb.RangeRequest_KEY ||
-		req.Limit <= 0 || req.CountOnly || hasFilter(req) {
+	if !wantsLastKeys(req) {
 		return iv, 0, nil
 	}
 	count, err := s.countAt(ctx, iv, at)

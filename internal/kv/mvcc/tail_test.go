@@ -8,6 +8,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 // TestLastKeys compares descending ranges that have a limit with those that have none.
@@ -53,8 +55,35 @@ func TestLastKeys(t *testing.T) {
 		p, err := s.plan(t.Context(), last, nil)
 		must(t, err)
 		p.release()
-		if size := s.RangeBytes(last, 1<<30); len(p.matches) != 2 || size > 3*ResponseBytes(16) {
+		if size := s.RangeBytes(last, 1<<30); len(p.matches) != 2 || size > 6*ResponseBytes(16) {
 			t.Errorf("%s: the last key takes %d matches and %d bytes", name, len(p.matches), size)
+		}
+	}
+}
+
+// TestLastKeysOfFewLargeValues has too few keys for tailOf.
+func TestLastKeysOfFewLargeValues(t *testing.T) {
+	const keys, valueBytes = 20, 10 << 10
+	s := openState(t, openDB(t), Options{})
+	for range 2 {
+		write(t, s, func(w *Writer) {
+			for i := range keys {
+				w.Put(numberedKey(i), make([]byte, valueBytes), 0)
+			}
+		})
+	}
+	maxBytes := 3 * ResponseBytes(valueBytes)
+	for _, revision := range []int64{0, s.Revision() - 1} {
+		req := &pb.RangeRequest{
+			Key: []byte("key/"), RangeEnd: []byte("key0"), Revision: revision, Limit: 1,
+			SortOrder: pb.RangeRequest_DESCEND,
+		}
+		ctx := budget.NewContext(t.Context(), budget.New(maxBytes).NewReservation(1))
+		r, err := s.Range(ctx, req)
+		must(t, err)
+		if size := s.RangeBytes(req, maxBytes); size > maxBytes || r.Count != keys || !r.More ||
+			string(r.KVs[0].Key) != string(numberedKey(keys-1)) {
+			t.Errorf("revision %d: estimated %d bytes for %+v", revision, size, r)
 		}
 	}
 }
