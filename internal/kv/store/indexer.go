@@ -1,6 +1,7 @@
 package store
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/util/chans"
@@ -21,6 +22,8 @@ const (
 type indexer struct {
 	db  *database
 	due chan struct{} // wakes run
+	// announced is set once the log has mentioned the disk index.
+	announced atomic.Bool
 }
 
 // trigger wakes the goroutine that writes summaries and the disk index if either is due. In
@@ -74,6 +77,10 @@ func (s *indexer) step() (wrote, lag bool) {
 	if err != nil {
 		s.db.backgroundFailed(g, err)
 		return false, false
+	}
+	if spilled && !s.announced.Swap(true) {
+		s.db.opts.Logger.Info("keeping the key index on disk, because it has outgrown its share "+
+			"of memory", "keys", g.state.Keys())
 	}
 	_, urgent := g.state.SpillDue()
 	return wrote || spilled, urgent || wrote && g.state.SummariesLag()

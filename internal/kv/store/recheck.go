@@ -43,6 +43,7 @@ func (s *scrubber) Recheck(repair func(group.Position, io.Reader) error) error {
 		s.db.release(g)
 		return nil
 	}
+	s.db.opts.Logger.Info("rebuilding the key index from a snapshot of this member's database")
 	view, err := s.ownView(g)
 	if err != nil {
 		return err
