@@ -41,6 +41,12 @@ var traits = map[string]func(*Source){
 	"term3":     func(s *Source) { s.Term = 3 },
 	"left":      func(s *Source) { s.history = historyOf(1) },
 	"right":     func(s *Source) { s.history = historyOf(2) },
+	"committed": func(s *Source) { s.history.Committed = group.Index(s.Index) },
+	"forked": func(s *Source) { // by a recovery after entry 5
+		s.history.Epochs[0].Last = 5
+		s.history.Epochs = append(s.history.Epochs,
+			history.Epoch{Term: 3, First: 15, Last: 20, ID: 3})
+	},
 
 	"quorum":   func(s *Source) { s.hasQuorum = true },
 	"badlog":   func(s *Source) { s.cannotRestart = true },
@@ -296,6 +302,10 @@ func TestDecisionOnAnOldCopy(t *testing.T) {
 		"archive 9, stopped 20 old unrelated":      unrelatedCopy,
 		"archive 9, alarm 20 old":                  excludedCopy,
 		"archive 9, removed 20 old":                excludedCopy,
+
+		"stopped 9 left committed, stopped 20 left old":        eligibleCopy,
+		"stopped 5 left committed, stopped 20 left forked old": eligibleCopy,
+		"stopped 9 left committed, stopped 20 left forked old": divergentCopy,
 	} {
 		s := surveyOf(survey)
 		old := s.Sources[1]

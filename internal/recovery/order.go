@@ -97,9 +97,13 @@ func (s *Survey) judgeOldCopy(kept *Source) standing {
 		if !other.hasData() || other.State == Restorable || other.State == PassedOver {
 			return false // the archive has no history to compare
 		}
-		// A restore that has not started yet has no history, and must not be undone.
-		incomparable := kept.history == nil || other.history == nil
-		return incomparable || kept.history.Conflicts(*other.history)
+		if kept.history == nil || other.history == nil {
+			return true // a restore that has not started yet has no history, and must not be undone
+		}
+		// The absence of a conflict proves nothing: a recovery continues at a much higher term and
+		// index, and so contradicts no later entry of the members that it has left behind.
+		lacksEntries := kept.history.Shared(*other.history) < other.history.Committed
+		return lacksEntries || kept.history.Conflicts(*other.history)
 	}
 	outdates := func(other *Source) bool {
 		return other.State != PassedOver && other.isAheadOf(kept)
