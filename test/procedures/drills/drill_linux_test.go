@@ -147,7 +147,8 @@ func (d *drill) run(args ...string) string {
 func (d *drill) persist(args ...string) (string, error) {
 	began := time.Now()
 	out, err := d.execute(args...)
-	if err != nil && d.disturbedSince(began) {
+	stale := strings.Contains(out.Stderr, "may be stale") // such a backup is taken again
+	if (err != nil || stale) && d.disturbedSince(began) {
 		defer d.holdFaults()()
 		d.applyRemedies()
 		for _, arg := range args { // a restore has left out a tenant, and has printed this remedy
@@ -157,8 +158,12 @@ func (d *drill) persist(args ...string) (string, error) {
 				d.run("set-aside", dir, "--all")
 			}
 		}
-		if strings.Contains(out.Stderr, "was not saved") { // the directory lacks that tenant
-			d.must(os.RemoveAll(args[slices.Index(args, "--all")+1]))
+		if stale {
+			_, _ = d.try(d.at(d.root, "status", "--wait")...) // a drill may have left a problem
+		}
+		all := slices.Index(args, "--all")
+		if stale && all >= 0 || strings.Contains(out.Stderr, "was not saved") {
+			d.must(os.RemoveAll(args[all+1])) // the command needs a new directory
 		}
 		if out, err = d.execute(args...); doneBefore.MatchString(out.Stderr) {
 			err = nil

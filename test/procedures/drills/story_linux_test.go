@@ -38,6 +38,7 @@ func TestSimulatedDrills(t *testing.T) {
 				"storage-errors 1 at 8 +205ms for 25.4s, new-disks",
 			"2+0 logical archive waldir: read-errors 1 at 6 +9ms for 24.32s, " +
 				"read-errors 1 at 2 +8ms for 1.56s, restore-archive",
+			"3+0 logical budget waldir: two-roots, second-recovery",
 		},
 		Generate: generateStory, Run: runStory, Swept: sweptStories(t),
 		Accepts: func(story string) bool { return strings.Contains(story, "+") },
