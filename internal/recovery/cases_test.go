@@ -41,6 +41,7 @@ var traits = map[string]func(*Source){
 	"term3":     func(s *Source) { s.Term = 3 },
 	"left":      func(s *Source) { s.history = historyOf(1) },
 	"right":     func(s *Source) { s.history = historyOf(2) },
+	"noids":     func(s *Source) { s.history = historyOf(0) }, // from before leaders drew IDs
 	"committed": func(s *Source) { s.history.Committed = group.Index(s.Index) },
 	"forked": func(s *Source) { // by a recovery after entry 5
 		s.history.Epochs[0].Last = 5
@@ -306,6 +307,7 @@ func TestDecisionOnAnOldCopy(t *testing.T) {
 		"stopped 9 left committed, stopped 20 left old":        eligibleCopy,
 		"stopped 5 left committed, stopped 20 left forked old": eligibleCopy,
 		"stopped 9 left committed, stopped 20 left forked old": divergentCopy,
+		"stopped 9 noids committed, stopped 20 noids old":      divergentCopy,
 	} {
 		s := surveyOf(survey)
 		old := s.Sources[1]
