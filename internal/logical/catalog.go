@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -46,6 +47,9 @@ type catalog struct {
 	// may pass. It is not replaced meanwhile, because it may be newer than the catalog. The view
 	// has the catalog's entry instead, but no local member runs.
 	unread map[uint64]string
+	// corrupt maps a cluster's ID to the file of its entry, while that file has an error that will
+	// not pass. The catalog's entry replaces it, if there is one.
+	corrupt map[uint64]string
 	// seen holds the records that have been processed, and recorded their entries.
 	seen     map[uint64]string
 	recorded map[uint64]*Entry
@@ -63,7 +67,8 @@ type catalog struct {
 func (c *catalog) load() error {
 	paths, err := c.files.entryPaths()
 	paths[drainedRecord] = c.files.drainsPath()
-	c.stored, c.unread = make(map[uint64]stored), make(map[uint64]string)
+	c.stored = make(map[uint64]stored)
+	c.unread, c.corrupt = make(map[uint64]string), make(map[uint64]string)
 	c.seen, c.recorded = make(map[uint64]string), make(map[uint64]*Entry)
 	for id, path := range paths {
 		if err := c.readLocked(id, path); err != nil {
@@ -75,7 +80,7 @@ func (c *catalog) load() error {
 	return err
 }
 
-// readLocked reads the machine's copy of a record, and keeps unread and problems up to date.
+// readLocked reads the machine's copy of a record, and updates unread, corrupt and problems.
 func (c *catalog) readLocked(id uint64, path string) (err error) {
 	if id == drainedRecord {
 		err = c.files.loadDrains(&c.ownDrains)
@@ -86,6 +91,7 @@ func (c *catalog) readLocked(id uint64, path string) (err error) {
 		}
 	}
 	delete(c.unread, id)
+	delete(c.corrupt, id)
 	switch {
 	case err == nil:
 		c.problems.Delete(id)
@@ -98,17 +104,27 @@ func (c *catalog) readLocked(id uint64, path string) (err error) {
 		// The catalog need not have this record, so nothing might ever end the problem.
 		c.problems.Delete(id)
 	default:
-		err = fmt.Errorf("failed to read %s: %w; waiting for the catalog's copy", path, err)
+		c.corrupt[id] = path
+		err = fmt.Errorf("failed to read %s: %w; if the catalog does not replace the file, "+
+			"restore it from a copy, or delete it to give up the logical cluster", path, err)
 		c.problems.Store(id, err)
 	}
 	return err
 }
 
-// rereadLocked retries the unread files, and returns the IDs of those that are no longer unread.
-// The gate has not examined their entries, so the root's member must have caught up.
+// unloadedLocked returns the unread and the corrupt files, by the ID of their record.
+func (c *catalog) unloadedLocked() map[uint64]string {
+	paths := maps.Clone(c.unread)
+	maps.Copy(paths, c.corrupt)
+	return paths
+}
+
+// rereadLocked retries the unloaded files, and returns the IDs of those that have been read or
+// deleted. The gate has not examined their entries, so the root's member must have caught up.
 func (c *catalog) rereadLocked() (ids []uint64) {
-	for id, path := range c.unread {
-		if diskerr.IsTemporary(c.readLocked(id, path)) {
+	for id, path := range c.unloadedLocked() {
+		_ = c.readLocked(id, path) // problems has the error
+		if c.unread[id] != "" || c.corrupt[id] != "" {
 			continue
 		}
 		ids = append(ids, id)
@@ -120,11 +136,11 @@ func (c *catalog) rereadLocked() (ids []uint64) {
 	return ids
 }
 
-// hasUnread reports whether follow has files to retry.
-func (c *catalog) hasUnread() bool {
+// hasUnloaded reports whether follow has files to retry.
+func (c *catalog) hasUnloaded() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return len(c.unread) > 0
+	return len(c.unloadedLocked()) > 0
 }
 
 // replay passes the loaded entries to received.
@@ -146,7 +162,7 @@ func (c *catalog) publishLocked() {
 		entries[id] = s.Entry
 	}
 	incomplete := false
-	for id := range c.unread {
+	for id := range c.unloadedLocked() {
 		if e := c.recorded[id]; e != nil {
 			entries[id] = e // its names and port are taken, and its clients are not the root's
 		} else if id != drainedRecord {
@@ -275,6 +291,7 @@ func (c *catalog) takeLocked(id uint64, record string) error {
 		next = old.receive(e, len(names) > 0 || err != nil, time.Now())
 	}
 	c.stored[id] = next
+	delete(c.corrupt, id)
 	return c.files.save(next)
 }
 

@@ -316,7 +316,8 @@ type view struct {
 	drained, removed []string
 	// ownDrains is the version of catalog.ownDrains.
 	ownDrains uint64
-	// incomplete is set if the file of an entry is unread, and the catalog has no record of it.
+	// incomplete is set if the file of an entry is unread or corrupt, and the catalog has no
+	// record of it.
 	incomplete bool
 }
 

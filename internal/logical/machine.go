@@ -176,7 +176,7 @@ func (m *Machine) runCatalog() {
 		}
 		var again <-chan time.Time
 		if len(m.catalog.view().entries) > 0 || m.catalog.hasNewerDrains() ||
-			m.catalog.hasUnread() {
+			m.catalog.hasUnloaded() {
 			again = time.After(catalogInterval)
 		}
 		select {

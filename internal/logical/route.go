@@ -80,8 +80,10 @@ func (r *router) divertFrom(id uint64) Divert {
 func (r *router) divert(v *view, port *Entry, state *tls.ConnectionState) func(net.Conn) {
 	e, err := v.route(port, state)
 	if e == nil && err == nil {
-		// A name that seems to select no cluster may be in the entry that cannot be read.
-		if mayBeNamed := v.incomplete && state != nil; !mayBeNamed && !r.lacksEntries(v) {
+		// A name that seems to select no cluster may be in the entry that cannot be read. Without
+		// TLS, a client has no name.
+		mayBeTenant := v.incomplete && state != nil
+		if !mayBeTenant {
 			return nil
 		}
 		err = errors.New("the client may belong to a logical cluster whose entry is unreadable")
@@ -93,18 +95,6 @@ func (r *router) divert(v *view, port *Entry, state *tls.ConnectionState) func(n
 			_ = conn.Close()
 		}
 	}
-}
-
-// lacksEntries reports whether an entry is unreadable, and the root may still provide a copy.
-func (r *router) lacksEntries(v *view) (lacks bool) {
-	if root := r.roster.root(); root != nil && root.Local.ServedFor() > catalogInterval {
-		return false
-	}
-	r.catalog.problems.Range(func(id, _ any) bool {
-		lacks = id.(uint64) > machinesRecord && v.entries[id.(uint64)] == nil
-		return !lacks
-	})
-	return lacks
 }
 
 // deliver passes a client's connection to a member of its cluster, on this machine if possible.

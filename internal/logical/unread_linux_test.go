@@ -3,6 +3,7 @@ package logical_test
 import (
 	"context"
 	"crypto/tls"
+	"os"
 	"path/filepath"
 	"sync/atomic"
 	"syscall"
@@ -48,8 +49,9 @@ func (f *fleet) expectNoWrite(t *testing.T, port int) {
 	}
 }
 
-func TestClusterWithUnreadEntryStillExists(t *testing.T) {
-	f := newFleet(t, 1)
+// startWithTLS starts a fleet of one machine on disk, and returns the configurations of a client
+// of the root and of one whose certificate is named "tenant". The fleet uses the former.
+func (f *fleet) startWithTLS(t *testing.T, disk vfs.FS) (admin, tenant *tls.Config) {
 	ca := certtest.NewAuthority(t, f.dir, "ca")
 	as := func(name string) *tls.Config {
 		pair := ca.Issue(name, name)
@@ -59,8 +61,8 @@ func TestClusterWithUnreadEntryStillExists(t *testing.T) {
 		f.must(err)
 		return config()
 	}
-	admin, tenant, machine := as("admin"), as("tenant"), ca.Issue("m1", "m1", f.subnet+"1")
-	var failing atomic.Bool
+	admin, tenant = as("admin"), as("tenant")
+	machine := ca.Issue("m1", "m1", f.subnet+"1")
 	f.tls, f.tune = admin, func(_ int, cfg *node.Config) {
 		cfg.Clients[0].Scheme = "https"
 		cfg.ClientTLS.Options = tlsconfig.Options{
@@ -68,9 +70,16 @@ func TestClusterWithUnreadEntryStillExists(t *testing.T) {
 			ClientCertAuth: true,
 		}
 		cfg.Server.Tuning.ClientCertAuth = true
-		cfg.Server.FS = f.unreadableEntry(&failing)
+		cfg.Server.FS = disk
 	}
 	f.startAll()
+	return admin, tenant
+}
+
+func TestClusterWithUnreadEntryStillExists(t *testing.T) {
+	f := newFleet(t, 1)
+	var failing atomic.Bool
+	admin, tenant := f.startWithTLS(t, f.unreadableEntry(&failing))
 	req := f.request("a", "m1")
 	req.Settings.ClientNames = []string{"tenant"}
 	f.create(req)
@@ -88,6 +97,59 @@ func TestClusterWithUnreadEntryStillExists(t *testing.T) {
 	}
 	failing.Store(false)
 	f.expect(clientPort, "k", "v")
+}
+
+// TestOnlyEntryIsCorrupt checks that a tenant's clients do not reach the root while nothing tells
+// them from the root's, and that each remedy in the error message ends that.
+func TestOnlyEntryIsCorrupt(t *testing.T) {
+	f := newFleet(t, 1)
+	admin, tenant := f.startWithTLS(t, vfs.Default)
+	f.put(clientPort, "k", "root")
+	f.stop(1)
+	earlierRoot := filepath.Join(f.dir, "earlier")
+	f.must(os.CopyFS(earlierRoot, os.DirFS(f.dataDir(1))))
+	f.startAll()
+	req := f.request("a", "m1")
+	req.Settings.ClientNames = []string{"tenant"}
+	f.create(req)
+	f.tls = tenant
+	f.put(clientPort, "k", "tenant")
+	f.stop(1)
+	clusters := filepath.Join(f.dataDir(1), "clusters")
+	paths, err := filepath.Glob(filepath.Join(clusters, "a-*.json"))
+	f.must(err)
+	intact, err := os.ReadFile(paths[0])
+	f.must(err)
+	corrupt := func() { f.must(os.WriteFile(paths[0], intact[:len(intact)/2], 0o600)) }
+
+	// The catalog has the entry, and replaces the file.
+	corrupt()
+	f.startAll()
+	f.expect(clientPort, "k", "tenant")
+	f.tls = admin
+	f.expect(clientPort, "k", "root")
+	f.stop(1)
+
+	// The root returns to a state in which its catalog lacks the entry.
+	f.must(os.RemoveAll(filepath.Join(earlierRoot, "clusters")))
+	f.must(os.Rename(clusters, filepath.Join(earlierRoot, "clusters")))
+	f.must(os.RemoveAll(f.dataDir(1)))
+	f.must(os.Rename(earlierRoot, f.dataDir(1)))
+	corrupt()
+	f.tls = tenant
+	f.start(1)
+	f.expectNoWrite(t, clientPort)
+
+	f.must(os.Remove(paths[0]))
+	f.tls = admin
+	f.expect(clientPort, "k", "root")
+	f.stop(1)
+
+	corrupt()
+	f.tls = tenant
+	f.start(1)
+	f.must(os.WriteFile(paths[0], intact, 0o600))
+	f.expect(clientPort, "k", "tenant")
 }
 
 // TestUnreadEntryWaitsForTheRoot reads the entry of a cluster that was deleted in the meantime.
