@@ -80,6 +80,10 @@ func (c *catalog) load() error {
 	return err
 }
 
+// unloadedEntryAdvice is the remedy if neither the catalog nor the machine has a usable entry.
+const unloadedEntryAdvice = "repair the file, or delete it and restart the machine, after which " +
+	"the logical cluster's clients reach the root unless you revoke their access"
+
 // readLocked reads the machine's copy of a record, and updates unread, corrupt and problems.
 func (c *catalog) readLocked(id uint64, path string) (err error) {
 	if id == drainedRecord {
@@ -100,13 +104,15 @@ func (c *catalog) readLocked(id uint64, path string) (err error) {
 		err = fmt.Errorf("failed to read %s: %w; check the disk, and delete the file if it "+
 			"remains unreadable", path, err)
 		c.problems.Store(id, err)
-	case id == drainedRecord || diskerr.IsAbsent(err):
+	case id == drainedRecord:
 		// The catalog need not have this record, so nothing might ever end the problem.
 		c.problems.Delete(id)
 	default:
+		// That includes a file that has disappeared since the start. An operator may have moved it
+		// away to put a good copy in its place, and the tenant must not reach the root meanwhile.
 		c.corrupt[id] = path
-		err = fmt.Errorf("failed to read %s: %w; if the catalog does not replace the file, "+
-			"restore it from a copy, or delete it to give up the logical cluster", path, err)
+		err = fmt.Errorf("failed to read %s: %w; unless the catalog replaces the file, %s", path,
+			err, unloadedEntryAdvice)
 		c.problems.Store(id, err)
 	}
 	return err
@@ -119,8 +125,8 @@ func (c *catalog) unloadedLocked() map[uint64]string {
 	return paths
 }
 
-// rereadLocked retries the unloaded files, and returns the IDs of those that have been read or
-// deleted. The gate has not examined their entries, so the root's member must have caught up.
+// rereadLocked retries the unloaded files, and returns the IDs of those that have been read.
+// The gate has not examined their entries, so the root's member must have caught up.
 func (c *catalog) rereadLocked() (ids []uint64) {
 	for id, path := range c.unloadedLocked() {
 		_ = c.readLocked(id, path) // problems has the error
@@ -161,16 +167,16 @@ func (c *catalog) publishLocked() {
 	for id, s := range c.stored {
 		entries[id] = s.Entry
 	}
-	incomplete := false
-	for id := range c.unloadedLocked() {
+	unknownEntry := ""
+	for id, path := range c.unloadedLocked() {
 		if e := c.recorded[id]; e != nil {
 			entries[id] = e // its names and port are taken, and its clients are not the root's
-		} else if id != drainedRecord {
-			incomplete = true
+		} else if id > machinesRecord {
+			unknownEntry = max(unknownEntry, path) // any one, but always the same
 		}
 	}
 	v := newView(entries, c.drains.Machines)
-	v.incomplete = incomplete
+	v.unknownEntry = unknownEntry
 	v.removed, v.ownDrains = c.machines.removed(), c.ownDrains.Version
 	c.latest.Store(v)
 	c.published(v)

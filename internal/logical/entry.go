@@ -316,9 +316,9 @@ type view struct {
 	drained, removed []string
 	// ownDrains is the version of catalog.ownDrains.
 	ownDrains uint64
-	// incomplete is set if the file of an entry is unread or corrupt, and the catalog has no
-	// record of it.
-	incomplete bool
+	// unknownEntry is the path of an entry's file that is unread or corrupt, and of which the
+	// catalog has no record. It is empty if the view has all entries.
+	unknownEntry string
 }
 
 func newView(entries map[uint64]*Entry, drained []string) *view {

@@ -2,7 +2,6 @@ package logical
 
 import (
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -82,11 +81,12 @@ func (r *router) divert(v *view, port *Entry, state *tls.ConnectionState) func(n
 	if e == nil && err == nil {
 		// A name that seems to select no cluster may be in the entry that cannot be read. Without
 		// TLS, a client has no name.
-		mayBeTenant := v.incomplete && state != nil
+		mayBeTenant := v.unknownEntry != "" && state != nil
 		if !mayBeTenant {
 			return nil
 		}
-		err = errors.New("the client may belong to a logical cluster whose entry is unreadable")
+		err = fmt.Errorf("the client may belong to a logical cluster whose entry is unreadable, "+
+			"in %s: %s", v.unknownEntry, unloadedEntryAdvice)
 	}
 	return func(conn net.Conn) {
 		if err != nil {

@@ -100,7 +100,7 @@ func TestClusterWithUnreadEntryStillExists(t *testing.T) {
 }
 
 // TestOnlyEntryIsCorrupt checks that a tenant's clients do not reach the root while nothing tells
-// them from the root's, and that each remedy in the error message ends that.
+// them from the root's, and that they reach their cluster once the file is repaired.
 func TestOnlyEntryIsCorrupt(t *testing.T) {
 	f := newFleet(t, 1)
 	admin, tenant := f.startWithTLS(t, vfs.Default)
@@ -140,14 +140,9 @@ func TestOnlyEntryIsCorrupt(t *testing.T) {
 	f.start(1)
 	f.expectNoWrite(t, clientPort)
 
+	// The file is replaced in two steps.
 	f.must(os.Remove(paths[0]))
-	f.tls = admin
-	f.expect(clientPort, "k", "root")
-	f.stop(1)
-
-	corrupt()
-	f.tls = tenant
-	f.start(1)
+	f.expectNoWrite(t, clientPort)
 	f.must(os.WriteFile(paths[0], intact, 0o600))
 	f.expect(clientPort, "k", "tenant")
 }
