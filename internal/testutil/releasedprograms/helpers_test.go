@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -41,6 +42,9 @@ func start(t *testing.T, n *hosttest.Network, name string, cfg host.Config) *hos
 	must(t, err)
 	t.Cleanup(func() { _ = m.Close() })
 	must(t, m.WaitReady(within(t)))
+	// The new member can apply its promotion first, and until the leader has applied it too, the
+	// leader commits without that member.
+	synctest.Wait()
 	return m
 }
 
