@@ -21,6 +21,8 @@ QUICK_PACKAGES = ./client/... ./replica/core ./replica/group ./replica/transport
 # The packages and, in the larger ones, the tests in which most goroutines share state.
 RACE_QUICK_PACKAGES = ./replica ./replica/transport ./client ./client/session ./internal/kv/watch \
 	./internal/api/grpcserver ./internal/server/admission ./internal/util/budget
+# These tests of bulk data and of limits take most of that time, so only "make race" has them.
+RACE_SLOW_TESTS = RespectsInflightBytes|BrokenStreamResumes|SurvivesRandomBreaks|HostileFrames|RapidReset
 RACE_SAMPLED_PACKAGES = . ./replica/raftlog ./replica/archive ./internal/server ./internal/api/etcd
 RACE_SAMPLED_TESTS = ThreeMembers|Concurrent|ReadersDuring|ReadWhile|OneWriter|Watch|KeepAlive|InFlight|UnderAWrite|Begin|Abandon|Forwards|OneRevision|TestR2[15]
 # The concurrent packages.
@@ -169,7 +171,7 @@ lint-scripts: ## run ShellCheck on every *.sh file and every file with a shell s
 	  git grep -InE '^#!.*[/ ](ba|da)?sh( |$$)' | sed -n 's/^\([^:]*\):1:.*/\1/p'; } | sort -u)
 
 race-quick: ## run the most concurrent tests under the race detector
-	$(GO) test -race -short $(RACE_QUICK_PACKAGES)
+	$(GO) test -race -short -skip '$(RACE_SLOW_TESTS)' $(RACE_QUICK_PACKAGES)
 	$(GO) test -race -short -run '$(RACE_SAMPLED_TESTS)' $(RACE_SAMPLED_PACKAGES)
 
 race: ## run the concurrent packages under the race detector
@@ -296,7 +298,7 @@ test-patroni: ## migrate from etcd and roll back under Debian's Patroni and Post
 	cd test && $(GO) test -count=1 -timeout 30m -v ./etcd/rolling -run TestPatroni -args -patroni
 
 test-upgrade: ## upgrade from each release and roll back under load; compare behavior with the last
-	cd test && $(GO) test -count=1 -v ./procedures/upgrade
+	cd test && $(GO) test -count=1 -v ./procedures/upgrade $(ARGS)
 
 test-upgrade-host: ## run the released programs on their releases, and upgrade host groups from each
 	cd test && $(GO) test -count=1 -timeout 30m -v ./procedures/upgrade -run TestHost -args -host

@@ -34,6 +34,9 @@ func TestBehavior(t *testing.T) {
 
 // TestBehaviorOfRelease040 shows that the comparison finds real differences.
 func TestBehaviorOfRelease040(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compares two earlier releases, so the current source cannot change the result")
+	}
 	t.Parallel()
 	compare(t, "0.4.0", harness.Release(t, "0.3.0"), harness.Release(t, "0.4.0"), []change{
 		{`^root recovered: status$`, `^exit 0$`, "`kvorum status` fails while a logical cluster"},
