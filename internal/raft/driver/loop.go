@@ -259,6 +259,11 @@ func (l *Loop) dispatch(fx core.Effects) error {
 		return err
 	}
 	l.observeAppends(fx.Appends)
+	if l.Leadership().Role == core.Candidate && l.core.Status().Role == core.Leader {
+		// A transfer completes when a peer hears from the new leader. Its caller may turn to this
+		// member next, which must not deny that it leads.
+		l.publish()
+	}
 	// Send first, so that followers work in parallel with the local disk.
 	l.send(fx.Messages)
 	l.releaseNoticesFor(fx.Applies)

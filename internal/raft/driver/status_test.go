@@ -4,7 +4,10 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/kvorum/kvorum/replica/core"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 func TestContactIsWithTheLeader(t *testing.T) {
@@ -47,5 +50,43 @@ func TestStoppedMemberDoesNotLead(t *testing.T) {
 		if l.publishStopped(); l.Leadership() != (core.Status{Role: want}) {
 			t.Errorf("%s: stopped with %+v", role, l.Leadership())
 		}
+	}
+}
+
+// sendHook is an Environment that passes each sent message to a function.
+type sendHook struct {
+	sentMessages
+	sent func(*raftpb.Message)
+}
+
+func (h *sendHook) Send(_ group.MemberID, msgs []*raftpb.Message) {
+	for _, msg := range msgs {
+		h.sent(msg)
+	}
+}
+
+func TestNewLeaderReportsItsRoleBeforeItSends(t *testing.T) {
+	cfg, hook := testConfig(t, 1, 2), new(sendHook)
+	cfg.Env = hook
+	m := newManualMember(t, cfg)
+	var roles []core.Role
+	hook.sent = func(msg *raftpb.Message) {
+		grant := &raftpb.Message{From: msg.To, To: msg.From, Term: msg.Term}
+		switch msg.GetType() {
+		case raftpb.MsgPreVote:
+			grant.Type = raftpb.MsgPreVoteResp.Enum()
+			m.Receive(2, []*raftpb.Message{grant})
+		case raftpb.MsgVote:
+			grant.Type = raftpb.MsgVoteResp.Enum()
+			m.Receive(2, []*raftpb.Message{grant})
+		case raftpb.MsgApp:
+			roles = append(roles, m.Leadership().Role)
+		}
+	}
+	for i := 0; len(roles) == 0 && i < 5*cfg.ElectionTicks; i++ {
+		m.tick(1)
+	}
+	if len(roles) == 0 || roles[0] != core.Leader {
+		t.Errorf("sent its appends as %v", roles)
 	}
 }
