@@ -282,6 +282,9 @@ func TestR80TwoMembersVoteWithoutDatabases(t *testing.T) {
 	waitFor(t, "the transfer", func() bool {
 		return intact.Local.Engine.Leadership().Leader == intact.Local.ID()
 	})
+	// A leader sends its entries before it has synced them. If it stopped now, the others could
+	// have longer logs and refuse their votes; see TestR80RepairWithoutLeader.
+	waitFor(t, "a write", func() bool { return c.write(intact, 1) == nil })
 
 	mustSucceed(t)(nil, intact.Close()) // only the votes of the other two can elect it again
 	c.members[0] = c.reopen(intact)
