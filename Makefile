@@ -12,7 +12,11 @@ CYCLES ?= 200
 KILLS ?= 100
 CUTS ?= 0s,3s,4s,12s
 # The latest release, as it is named in testdata/releases.
-PREVIOUS = 0.5.0
+PREVIOUS = 0.6.0
+# "make lint" vets the code. Many tests mostly wait, so more packages run than there are cores. The
+# compiler and the linker would spend a fifth of their time on garbage collection.
+TEST_FLAGS = -vet=off -p $$(($$(getconf _NPROCESSORS_ONLN) + 2)) \
+	-toolexec='env GOGC=off GOMEMLIMIT=1500MiB'
 # The packages whose tests run quickly with -short.
 QUICK_PACKAGES = ./client/... ./replica/core ./replica/group ./replica/transport \
 	./internal/util/... ./internal/raft/... ./internal/kv/... ./internal/cluster/... \
@@ -24,7 +28,7 @@ RACE_QUICK_PACKAGES = ./replica ./replica/transport ./client ./client/session ./
 # These tests of bulk data and of limits take most of that time, so only "make race" has them.
 RACE_SLOW_TESTS = RespectsInflightBytes|BrokenStreamResumes|SurvivesRandomBreaks|HostileFrames|RapidReset
 RACE_SAMPLED_PACKAGES = . ./replica/raftlog ./replica/archive ./internal/server ./internal/api/etcd
-RACE_SAMPLED_TESTS = ThreeMembers|Concurrent|ReadersDuring|ReadWhile|OneWriter|Watch|KeepAlive|InFlight|UnderAWrite|Begin|Abandon|Forwards|OneRevision|TestR2[15]
+RACE_SAMPLED_TESTS = ThreeMembers|Concurrent|ReadersDuring|ReadWhile|OneWriter|Watch|KeepAlive|InFlight|UnderAWrite|Begin|Abandon|Forwards|OneRevision|ReplaceOverServers|FencingToken|CheckedAfterWaiting|LateCleanup|CleanupNeeds|CancellationKeeps
 # The concurrent packages.
 RACE_PACKAGES = . ./replica/... ./client/... ./internal/server/... ./internal/api/... \
 	./internal/kv/watch ./internal/kv/lease ./internal/kv/auth ./internal/util/budget \
@@ -147,16 +151,16 @@ release: build ## record the API and data fixtures of release NAME
 ##@ Everyday checks
 
 test-quick: ## run the fast unit tests (under a minute with warm caches)
-	$(GO) test -short $(QUICK_PACKAGES)
+	$(GO) test $(TEST_FLAGS) -short $(QUICK_PACKAGES)
 
 test: ## run the unit and integration tests of the main module
-	$(GO) test ./...
+	$(GO) test $(TEST_FLAGS) $(ARGS) ./...
 
 test-e2e: ## add the end-to-end tests of the main module, as CI does
-	KVORUM_TEST_E2E=1 $(GO) test -p 4 ./...
+	KVORUM_TEST_E2E=1 $(GO) test $(TEST_FLAGS) ./...
 
 test-full: ## add the slowest tests of the main module, and more seeds and rounds
-	KVORUM_TEST_FULL=1 $(GO) test -timeout 30m ./...
+	KVORUM_TEST_FULL=1 $(GO) test -vet=off -timeout 30m ./...
 
 lint: ## run gofmt, go vet and staticcheck
 	@out=$$(gofmt -l $$(git ls-files '*.go')); test -z "$$out" || { echo "run gofmt -w" $$out; exit 1; }
@@ -188,11 +192,14 @@ ci-full: ## run CI's suites for longer, and add the slowest ones
 
 ##@ Longer checks
 
+qualify: ## run the long suites on this commit and record the results; resumes; ARGS=-help for more
+	cd tools && $(GO) run ./qualify -C .. $(value ARGS)
+
 sim: ## run SEEDS (2000) seeds of the deterministic simulator, starting with SEED (1)
 	$(GO) run ./cmd/kvorum sim --seed $(or $(SEED),1) --count $(SEEDS)
 
 test-sim: ## run the simulator's tests with all mutants and SEEDS (2000) seeds
-	KVORUM_TEST_FULL=1 $(GO) test ./internal/verify/sim -count=1 -timeout 0 -args -sim.count=$(SEEDS)
+	KVORUM_TEST_FULL=1 $(GO) test ./internal/verify/sim -count=1 -timeout 0 $(ARGS) -args -sim.count=$(SEEDS)
 
 sim-upstream: ## plant the bugs of etcd and hashicorp/raft, and time the search for each; BUGS is a regexp
 	$(GO) test -C internal/verify/sim -count=1 -timeout 0 -run 'TestUpstreamBugs$$/($(BUGS))' -sim.upstream=10000
@@ -220,16 +227,17 @@ sim-sweep: build-sim-machines ## fail each storage call of the drills and of hos
 sim-sweep-quick: SAMPLE = -sim.sample=8 -sim.match='^(1.0: rolling-restart|host-on-disk 1: stop)'
 sim-sweep-quick: sim-sweep ## make a few runs of sim-sweep
 
+CUTOVER_TESTS = MigrationWithFaults|LeaderLoss|Cutover|LastEtcd|LastReplacement|HoldByOne|HoldOfAMember|NativeProtocol|MinorityStays
 sim-migration: ## run SEEDS (2000) seeds of the simulation of a rolling migration from etcd
-	$(GO) test ./internal/migration/etcdfollow -timeout 0 -v -run 'TestR4[123]' -seeds $(SEEDS)
+	$(GO) test ./internal/migration/etcdfollow -timeout 0 -v -run '$(CUTOVER_TESTS)' -seeds $(SEEDS)
 
 explore: ## search all executions of the Raft core, up to STEPS (1500000) steps a search; then mutants
 	$(GO) test ./internal/verify/explore -count=1 -timeout 0 -v -args \
-	  -explore.steps=$(or $(STEPS),1500000) -explore.mutants=10000000
+	  -explore.steps=$(or $(STEPS),1500000) -explore.mutants
 
 explore-quick: ## check that the search finds the faults of earlier releases
 	$(GO) test ./internal/verify/explore -count=1 -run 'TestMutants/(stored-log|after-repair)' -args \
-	  -explore.mutants=10000000
+	  -explore.mutants
 
 model: ## check the witness protocol exhaustively with Spin (100 CPU-seconds)
 	internal/verify/model/check.sh
@@ -294,10 +302,14 @@ test-stacks: ## compare with etcd under Go, Python and Node clients and three pr
 	cd test && $(GO) test -count=1 -timeout 30m -v ./etcd/stacks -args \
 	  -stacks='$(or $(STACKS),.)' -python=$(or $(PYTHON),python3)
 
+test-applications: ## compare with etcd under Patroni, Vault and other programs; PROGRAMS, FAULTS and SETUPS are regexps
+	cd test && $(GO) test -count=1 -timeout 45m -parallel 2 -v ./etcd/applications -args \
+	  -applications='$(or $(PROGRAMS),.)' -faults='$(FAULTS)' -setups='$(SETUPS)' $(ARGS)
+
 test-patroni: ## migrate from etcd and roll back under Debian's Patroni and PostgreSQL
 	cd test && $(GO) test -count=1 -timeout 30m -v ./etcd/rolling -run TestPatroni -args -patroni
 
-test-upgrade: ## upgrade from each release and roll back under load; compare behavior with the last
+test-upgrade: ## upgrade from each release and roll back under load; ARGS=-short from only the last
 	cd test && $(GO) test -count=1 -v ./procedures/upgrade $(ARGS)
 
 test-upgrade-host: ## run the released programs on their releases, and upgrade host groups from each
@@ -328,7 +340,7 @@ test-autopilot: ## damage a member's files ROUNDS (50) times under load, and ove
 	cd test && $(GO) test -count=1 -timeout 60m -v ./procedures/autopilot -args -rounds=$(or $(ROUNDS),50) -seed=$(or $(SEED),1) -overwrite=$(or $(OVERWRITE),1m)
 
 test-corruption: ## corrupt databases in TRIALS (1000) clusters, and run the storage model test
-	$(GO) test ./internal/server -count=1 -timeout 0 -parallel 16 -run TestR80CorruptionTrials -corruption-trials $(or $(TRIALS),1000)
+	$(GO) test ./internal/server -count=1 -timeout 0 -parallel 16 -run TestCorruptionTrials -corruption-trials $(or $(TRIALS),1000)
 	$(GO) test ./internal/kv/store -count=1 -timeout 0 -run TestProductionStorage -storage-seeds 32
 
 test-restore-tenants: ## restore a secured root with TENANTS (50) logical clusters from its archive
@@ -348,7 +360,7 @@ test-pods: ## run the manifest's pods as processes; scale, upgrade and restore
 
 test-kube-storage: ## run the Kubernetes API server's storage tests against Kvorum
 	CGO_ENABLED=0 $(GO) build -o bin/kvorum ./cmd/kvorum
-	cd test/etcd/kube && KVORUM_BIN=$(CURDIR)/bin/kvorum $(GO) test -vet=off -count=1 -timeout 20m k8s.io/apiserver/pkg/storage/etcd3
+	cd test/etcd/kube && KVORUM_BIN=$(CURDIR)/bin/kvorum $(GO) test -vet=off -count=1 -timeout 20m -v k8s.io/apiserver/pkg/storage/etcd3
 
 test-kube-cluster: build build-elector bin/helm $(KUBE) ## run the manifests on a real control plane backed by Kvorum
 	CGO_ENABLED=0 $(GO) build -o bin/leaderpage ./examples/leaderpage
@@ -363,6 +375,15 @@ test-kube-migration: build $(KUBE) ## migrate from etcd under a real API server
 test-kube-quota: build $(KUBE) ## fill the quota of a custom resource, and delete with kubectl
 	cd kubernetes && $(GO) test ./cluster -run TestFullQuota -count=1 -v -args \
 	  -programs=$(KUBE) -bin=$(CURDIR)/bin
+
+test-floods: ## check the Kubernetes shares under 1,000 generated floods
+	$(GO) test ./internal/server/shares -count=1 -timeout 60m -v -run TestGenerated -floods=1000
+
+test-flood-demonstration: build $(KUBE) ## fill Kvorum and etcd with one resource, as in the README
+	CGO_ENABLED=0 $(GO) build -C test/harness/programs/etcd -o $(CURDIR)/bin/etcd-3.7 go.etcd.io/etcd/server/v3
+	python3 examples/flood/flood.py $(KUBE)/kube-apiserver bin/etcd-3.7 >bin/flood-etcd
+	python3 examples/flood/flood.py $(KUBE)/kube-apiserver bin/kvorum etcd --kubernetes-shares >bin/flood-kvorum
+	@for store in etcd kvorum; do sed "s/^/$$store: /" bin/flood-$$store; done
 
 test-tenants: $(KUBE) ## take TENANTS (100) logical clusters through an upgrade, new disks and a lost machine
 	cd test && $(GO) test ./procedures/tenants -run TestFleet -count=1 -timeout 60m -v -args \
@@ -402,7 +423,7 @@ test-console-soak: build ## measure the memory use of a page left open for MINUT
 ##@ Fault injection
 
 drills: ## run the manual's procedures on every kind of installation; CELLS is a regexp
-	cd test/procedures/drills && $(GO) test -timeout 120m -cells='$(value CELLS)' -workers=$(or $(PARALLEL),8)
+	cd test/procedures/drills && $(GO) test -timeout 120m $(ARGS) -cells='$(value CELLS)' -workers=$(or $(PARALLEL),8)
 
 fault-kill: ## kill members during writes, CYCLES (200) times
 	cd test && $(GO) test -count=1 -timeout 120m -run TestKillCycles -v ./faults/fault -args -cycles=$(CYCLES)
@@ -451,6 +472,9 @@ faultlab: ## run a seeded fault schedule on Kvorum and etcd; needs root
 	cd test && $(GO) test -count=1 -timeout 60m -run TestFaultLab -v ./faults/fault -args -lab=$(or $(DURATION),1m) -seed=$(or $(SEED),1) -reports=$(CURDIR)/bin -bounds
 
 ##@ Benchmarks (need an idle machine)
+
+bench-headline: $(KUBE) ## measure and publish the README's figures; ARGS=--only=put runs a part
+	cd bench && KUBE_APISERVER_BIN=$(KUBE)/kube-apiserver $(GO) run . headline $(ARGS)
 
 bench-production: $(KUBE) ## compare with etcd under production conditions; ARGS=--write publishes
 	cd bench && KUBE_APISERVER_BIN=$(KUBE)/kube-apiserver $(GO) run . production $(ARGS)

@@ -18,9 +18,9 @@ import (
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
 )
 
-// TestR26AuthOverSeveralMembers checks that acknowledged changes of users, roles and tokens take
+// TestAuthOverSeveralMembers checks that acknowledged changes of users, roles and tokens take
 // effect immediately on every member, including one that was down.
-func TestR26AuthOverSeveralMembers(t *testing.T) {
+func TestAuthOverSeveralMembers(t *testing.T) {
 	testrun.RequireE2E(t)
 	ctx := bounded(t)
 	cluster := make(map[string][]string)

@@ -88,14 +88,19 @@ func apiLines(title string, runs []map[string]*apiRun) (lines []line) {
 		lineAlone(title, metric, 105, busy...), lineAlone(title, "idle "+metric, 105, idle...))
 }
 
-// measureAPIRequests reads a quiet resource while another is written.
-func (s *session) measureAPIRequests(ctx context.Context, title string) error {
+// withPlainKvorum returns the subjects, and Kvorum without early progress notifications.
+func (s *session) withPlainKvorum() []subject {
 	subjects := slices.Clone(s.subjects)
 	if plain := s.tools.subject; !s.self && slices.Contains(s.systems, kvorumName) {
 		plain.name = plainName
 		plain.system.Extra = append(slices.Clip(plain.system.Extra), "--watch-early-progress=false")
 		subjects = append(subjects, plain)
 	}
+	return subjects
+}
+
+// measureAPIRequests reads a quiet resource while another is written.
+func (s *session) measureAPIRequests(ctx context.Context, title string, subjects []subject) error {
 	beds, err := s.startForKubernetes(ctx, subjects)
 	if err != nil {
 		return err

@@ -33,7 +33,7 @@ func apiStartupMetric(pods int) string { return fmt.Sprintf("startup with %d pod
 // measureAPIServer records what the users of Kubernetes wait for.
 func measureAPIServer(ctx context.Context, s *session) error {
 	for _, title := range []string{apiLocalTitle, apiAllTitle} {
-		if err := s.measureAPIRequests(ctx, title); err != nil {
+		if err := s.measureAPIRequests(ctx, title, s.withPlainKvorum()); err != nil {
 			return err
 		}
 	}

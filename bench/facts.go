@@ -28,11 +28,14 @@ type facts struct {
 	Kernel     string `json:"kernel"`
 	FileSystem string `json:"file_system"`
 	// Sync is the median latency of syncing a 4 KiB append.
-	Sync   time.Duration `json:"sync_4k_median_ns"`
-	Go     string        `json:"go"`
-	Commit string        `json:"kvorum_commit"`
-	Etcd   string        `json:"etcd"`
-	Fsync  string        `json:"fsync"`
+	Sync    time.Duration `json:"sync_4k_median_ns"`
+	Go      string        `json:"go"`
+	Commit  string        `json:"kvorum_commit"`
+	Version string        `json:"kvorum_version,omitempty"`
+	Etcd    string        `json:"etcd"`
+	// APIServer is the version of kube-apiserver, if a headline part has used it.
+	APIServer string `json:"kube_apiserver,omitempty"`
+	Fsync     string `json:"fsync"`
 	// ThrottledRuns counts the runs that were kept although the disk was throttled.
 	ThrottledRuns int `json:"throttled_runs,omitempty"`
 }
@@ -51,6 +54,7 @@ func gather(ctx context.Context, t *tools, dir string, now time.Time) (facts, er
 		return f, err
 	}
 	f.Commit = commit(ctx, repo)
+	f.Version = kvorumVersion(ctx, t.subject.system.Command[0])
 	f.Sync, err = syncTime(dir)
 	return f, err
 }
@@ -104,8 +108,15 @@ func etcdVersion(ctx context.Context, binary string) string {
 	return strings.TrimPrefix(first, "etcd Version: ")
 }
 
+func kvorumVersion(ctx context.Context, binary string) string {
+	version := "unknown"
+	// With --self, the binary is etcd, and the text does not match.
+	_, _ = fmt.Sscanf(output(ctx, "", binary, "--version"), "kvorum %s", &version)
+	return version
+}
+
 // commit identifies the source that kvorum was built from. It ignores changes to documentation and
-// results, which partial runs update.
+// results, which partial runs and a qualification update.
 func commit(ctx context.Context, repo string) string {
 	if binary := os.Getenv(programs.KvorumVariable); binary != "" {
 		return commitOf(binary)
@@ -115,7 +126,7 @@ func commit(ctx context.Context, repo string) string {
 		return "unknown"
 	}
 	if output(ctx, repo, "git", "status", "--porcelain", "--untracked-files=no", "--", ".",
-		":!docs", ":!README.md", ":!bench/RESULTS.md", ":!bench/results") != "" {
+		":!docs", ":!*.md", ":!bench/results", ":!testdata/qualification.json") != "" {
 		return hash + " with changes"
 	}
 	return hash

@@ -35,6 +35,8 @@ func main() {
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	if len(args) > 0 {
 		switch args[0] {
+		case headlineCommand:
+			return runHeadline(ctx, args[1:], stdout, stderr)
 		case remoteCommand:
 			return runRemote(ctx, args[1:], stdout, stderr)
 		case raftdemoCommand:

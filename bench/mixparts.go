@@ -12,7 +12,6 @@ import (
 
 const (
 	mixTitle                 = "Kubernetes mix, 12 KB pods"
-	compactionsTitle         = "Kubernetes mix, 300 requests/s, four compactions"
 	mixCPUMetric             = "server CPU, µs per request"
 	mixWarmUp, mixWarmUpRate = 3 * time.Second, 500
 )
@@ -35,21 +34,34 @@ func (s *session) withMixClusters(
 	defer beds.stop()
 	clusters := map[string]mixCluster{}
 	for name, b := range beds {
-		c := mixCluster{b, &mix{pods: s.scaled(mixPods), compactEvery: mixCompactEvery}}
-		s.progress.step("%s: writing %d pods", name, c.mix.pods)
-		if c.mix.clients, err = b.connect(ctx); err != nil {
+		c, err := s.prepareMix(ctx, name, b)
+		if err != nil {
 			return err
 		}
 		defer c.mix.clients.close()
-		if err = c.mix.fill(ctx); err == nil {
-			_, err = c.run(ctx, mixWarmUpRate, mixWarmUp)
-		}
-		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
 		clusters[name] = c
 	}
 	return measure(clusters)
+}
+
+// prepareMix writes the data of the mix, and warms the cluster up. The caller must close the
+// clients of the result.
+func (s *session) prepareMix(ctx context.Context, name string, b *testbed) (mixCluster, error) {
+	clients, err := b.connect(ctx)
+	if err != nil {
+		return mixCluster{}, err
+	}
+	m := &mix{clients: clients, pods: s.scaled(mixPods), compactEvery: mixCompactEvery}
+	c := mixCluster{b, m}
+	s.progress.step("%s: writing %d pods", name, c.mix.pods)
+	if err = c.mix.fill(ctx); err == nil {
+		_, err = c.run(ctx, mixWarmUpRate, mixWarmUp)
+	}
+	if err != nil {
+		clients.close()
+		return mixCluster{}, fmt.Errorf("%s: %w", name, err)
+	}
+	return c, nil
 }
 
 // run measures the mix until the members are idle again. A rate of 0 is as fast as possible.
@@ -88,27 +100,40 @@ func (s *session) compareMix(ctx context.Context, clusters map[string]mixCluster
 	})
 }
 
+// compactions returns a part that measures the mix across count compactions.
+func compactions(count int) func(context.Context, *session) error {
+	return func(ctx context.Context, s *session) error { return s.measureCompactions(ctx, count) }
+}
+
 // measureCompactions records one long run of the mix. At six times the pace, each compaction has
 // the revisions of a cluster with 50 requests/s.
-func measureCompactions(ctx context.Context, s *session) error {
-	const rate, title = 300, compactionsTitle
+func (s *session) measureCompactions(ctx context.Context, count int) error {
+	const rate = 300
+	title := fmt.Sprintf("Kubernetes mix, %d requests/s, %d compactions", rate, count)
 	every := time.Duration(s.scaled(int(mixCompactEvery / 6)))
 	lines := []line{
 		{Condition: title, Metric: mixCPUMetric, Format: "%.0f", AtMost: 0.5},
 		{Condition: title, Metric: "disk writes, KB per request", Format: "%.1f", AtMost: 0.5},
 		{Condition: title, Metric: p50Metric, Format: "%.1f", AtMost: 1},
 		{Condition: title, Metric: p99Metric, Format: "%.1f", AtMost: 1},
+		{Condition: title, Metric: anonMetric, Format: "%.0f"},
 	}
 	return s.withMixClusters(ctx, func(clusters map[string]mixCluster) error {
 		return s.compareRuns(ctx, 1, lines, func(sub subject) ([]float64, error) {
 			c := clusters[sub.name]
 			c.mix.compactEvery = every
-			length := 4*every + every/2 // the last compaction has time to finish
+			length := time.Duration(count)*every + every/2 // the last compaction has time to finish
 			s.progress.step("%s: running the mix for %v", sub.name, length)
+			stop := watchAnon(c.bed.Cluster)
 			r, err := c.run(ctx, rate, length-c.mix.loaded)
+			peaks, sampleErr := stop()
+			if err := errors.Join(err, sampleErr); err != nil {
+				return nil, err
+			}
 			return []float64{
 				r.cpuMicros, r.writtenKB, millis(r.Latency.P50), millis(r.Latency.P99),
-			}, err
+				mib(slices.Max(peaks)),
+			}, nil
 		})
 	})
 }

@@ -34,10 +34,10 @@ func parts() (all []part) {
 	add := func(name, help string, measure func(context.Context, *session) error) {
 		all = append(all, part{name, help, measure, file})
 	}
-	add("apiserver", "requests through a real Kubernetes API server", measureAPIServer)
+	add(apiServerName, "requests through a real Kubernetes API server", measureAPIServer)
 	add(latencyName, "the latency matrix", measureLatency)
 	add("objects", "memory: "+objectsFootprint.title, objectsFootprint.measure)
-	add("light", "memory: "+lightFootprint.title, lightFootprint.measure)
+	add(lightName, "memory: "+lightFootprint.title, lightFootprint.measure)
 	add("budget", "memory: "+budgetTitle, measureBudget)
 	add("failover", "time to recover from a leader kill", measureFailover)
 	add(fairnessName, "one user's latency and leases during another's flood", measureFairness)
@@ -45,13 +45,13 @@ func parts() (all []part) {
 		add(r.name, r.row(false).title, r.measure)
 	}
 	add("mix", "cost of the Kubernetes mix at --mix-rates", measureMix)
-	add("compactions", "the Kubernetes mix across four compactions", measureCompactions)
+	add(compactionsName, "the Kubernetes mix across four compactions", compactions(4))
 	add("mixmax", "the Kubernetes mix at saturation", measureSaturatedMix)
 	add("clusters", "idle logical clusters against as many etcd clusters", measureClusters)
 	add("density", "300 idle logical clusters, and how many keep up with writes", measureDensity)
 	add("tenants", "logical clusters during a flood and a kill", measureTenants)
 	add("harmless", "generated mixes of applications, also without protections", measureMixes)
-	add("lists", "list --recovery-gb", measureLists)
+	add(listsName, "list --recovery-gb", lists(listSteps))
 	add("recovery", "save and recover --recovery-gb", measureRecovery)
 
 	file = searchFile
@@ -169,19 +169,22 @@ func parseRate(text string) (int, error) {
 	return n, nil
 }
 
-func parsePart(name string) (part, error) {
-	for _, p := range parts() {
-		if p.name == name {
-			return p, nil
+func partOf(choices []part) func(string) (part, error) {
+	return func(name string) (part, error) {
+		for _, p := range choices {
+			if p.name == name {
+				return p, nil
+			}
 		}
+		return part{}, fmt.Errorf("unknown part %q: choose from the list below", name)
 	}
-	return part{}, fmt.Errorf("unknown part %q: choose from the list below", name)
 }
 
 const productionUsage = `Compare Kvorum with etcd under production conditions.
 
 Usage:
   go run . [production] [flags]
+  go run . headline [flags]    measure the figures of the README and the performance page
   go run . remote [flags]      load a cluster on other machines
   go run . raftdemo [flags]    repeat the experiments of examples/raftdemo
 
@@ -192,6 +195,13 @@ Examples:
 
 Parts:
 `
+
+// The help of the flags that headlineCommand has too.
+const (
+	patienceHelp = "total time to spend on runs that are repeated because of CPU steal or a " +
+		"throttled disk"
+	dirHelp = "directory for the servers' data (default: the system's temporary directory)"
+)
 
 func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 	flags := flag.NewFlagSet(productionCommand, flag.ContinueOnError)
@@ -208,7 +218,7 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 		flags.PrintDefaults()
 	}
 	m := &o.matrix
-	listFlag(flags, &o.parts, "only", "", "comma-separated `parts` to run", parsePart)
+	listFlag(flags, &o.parts, "only", "", "comma-separated `parts` to run", partOf(parts()))
 	listFlag(flags, &o.systems, "systems", "kvorum,etcd", "`systems` to measure, except in search",
 		oneOf(kvorumName, etcdName))
 	listFlag(flags, &m.rtts, "rtt", "0,30ms", "latency: round-trip `times` between members",
@@ -245,10 +255,8 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 	flags.BoolVar(&o.write, "write", false,
 		"after each part, merge its results into bench/results and update the documents")
 	flags.BoolVar(&o.discard, "new-table", false, "with --write: discard the stored results")
-	flags.DurationVar(&o.patience, "patience", time.Minute,
-		"total time to spend on runs that are repeated because of CPU steal or a throttled disk")
-	flags.StringVar(&o.parent, "dir", "",
-		"directory for the servers' data (default: the system's temporary directory)")
+	flags.DurationVar(&o.patience, "patience", time.Minute, patienceHelp)
+	flags.StringVar(&o.parent, "dir", "", dirHelp)
 	return flags
 }
 
@@ -308,13 +316,18 @@ func parseProduction(args []string, stderr io.Writer) (o productionOptions, err 
 	return o, nil
 }
 
-// runProduction runs the selected parts and prints their results. A part that fails does not stop
-// the others.
-func runProduction(ctx context.Context, args []string, stdout, stderr io.Writer) (err error) {
-	s := &session{}
-	if s.productionOptions, err = parseProduction(args, stderr); err != nil {
+func runProduction(ctx context.Context, args []string, stdout, stderr io.Writer) error {
+	options, err := parseProduction(args, stderr)
+	if err != nil {
 		return err
 	}
+	return runSession(ctx, options, stdout, stderr)
+}
+
+// runSession runs the selected parts and prints their results. A part that fails does not stop the
+// others.
+func runSession(ctx context.Context, o productionOptions, stdout, stderr io.Writer) (err error) {
+	s := &session{productionOptions: o}
 	s.progress = &progress{out: stderr, start: time.Now(), patience: s.patience}
 	if s.dir, err = os.MkdirTemp(s.parent, "kvorum-bench-"); err != nil {
 		return err
@@ -328,6 +341,7 @@ func runProduction(ctx context.Context, args []string, stdout, stderr io.Writer)
 		s.part, s.measured.unfinished[p.name] = p.name, true
 		if failure := p.measure(ctx, s); failure == nil {
 			delete(s.measured.unfinished, p.name)
+			s.progress.step("%s completed", p.name)
 		} else {
 			s.progress.step("%s failed: %v", p.name, failure)
 			err = errors.Join(err, fmt.Errorf("%s: %w", p.name, failure))

@@ -129,18 +129,7 @@ func TestLineTarget(t *testing.T) {
 
 // TestPublishMergesParts publishes invented results twice, and checks the documents.
 func TestPublishMergesParts(t *testing.T) {
-	repo := t.TempDir()
-	for _, dir := range []string{"bench/results", "docs/concepts"} {
-		if err := os.MkdirAll(filepath.Join(repo, dir), 0o700); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for _, s := range (results{}).sections() {
-		text := []byte(s.marks.begin + s.marks.end)
-		if err := os.WriteFile(filepath.Join(repo, s.path), text, 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
+	repo := newPagesRepo(t, productionFile).dir
 	cellOf := func(rate int, kvorum time.Duration) cell {
 		of := func(d time.Duration) latency {
 			return latency{P50: d, P99: d, MemberP50: []time.Duration{ms, d}}
@@ -168,10 +157,9 @@ func TestPublishMergesParts(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	page, _ := os.ReadFile(filepath.Join(repo, "docs/concepts/performance.md"))
+	page, _ := os.ReadFile(filepath.Join(repo, "bench/RESULTS.md"))
 	_, table, _ := strings.Cut(string(page), "---|\n")
-	want := `| 30 ms round trip, 1000 puts/s at all members | p50, ms | 32.0 | 64.0 | **0.50** | ≤ 1×: met |
-`
+	want := "| 30 | 0 | 1000 puts/s at all members | 32.00, 32.00 | 64.00, 64.00 |"
 	if !strings.Contains(table, want) || !strings.Contains(string(page), "commit abc.") ||
 		!strings.Contains(string(page), "9 of 11 targets") {
 		t.Errorf("got:\n%s\nwant the rows:\n%s", page, want)

@@ -16,7 +16,7 @@ var update = flag.Bool("update", false, "regenerate the published tables from th
 // TestPublishedResults checks that the generated sections of the documents match the stored
 // results.
 func TestPublishedResults(t *testing.T) {
-	for _, file := range []string{productionFile, searchFile, largeFile} {
+	for _, file := range []string{headlineFile, productionFile, searchFile, largeFile} {
 		r, err := readResults("..", file)
 		if err == nil && *update {
 			err = r.publish("..")
@@ -24,8 +24,10 @@ func TestPublishedResults(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := len(r.featuredLines(false)); file == productionFile && got != len(featured) {
-			t.Errorf("only %d of %d featured results exist", got, len(featured))
+		for _, l := range r.allLines() {
+			if file == headlineFile && r.Origins[l.Commit].Version == "" {
+				t.Errorf("%s: %s has no version", l.Condition, l.Metric)
+			}
 		}
 		for _, s := range r.sections() {
 			checkSection(t, filepath.Join("..", s.path), s.marks, s.text)

@@ -119,9 +119,14 @@ func (s *session) linesOf(steps []recoveryStep) (lines []line) {
 	return lines
 }
 
+// lists returns a part that measures the given list steps.
+func lists(steps []recoveryStep) func(context.Context, *session) error {
+	return func(ctx context.Context, s *session) error { return s.measureLists(ctx, steps) }
+}
+
 // measureLists keeps a cluster of each system running, so that their lists alternate within
 // seconds. Over minutes, the speed of a virtual machine varies more than the systems differ.
-func measureLists(ctx context.Context, s *session) error {
+func (s *session) measureLists(ctx context.Context, steps []recoveryStep) error {
 	clusters := map[string]*recovery{}
 	for _, sub := range s.subjects {
 		r, err := s.startRecovery(ctx, sub, s.recoveryGB)
@@ -131,8 +136,8 @@ func measureLists(ctx context.Context, s *session) error {
 		defer r.close()
 		clusters[sub.name] = r
 	}
-	return s.compare(ctx, s.linesOf(listSteps), func(sub subject) ([]float64, error) {
-		return clusters[sub.name].timeSteps(ctx, listSteps)
+	return s.compare(ctx, s.linesOf(steps), func(sub subject) ([]float64, error) {
+		return clusters[sub.name].timeSteps(ctx, steps)
 	})
 }
 

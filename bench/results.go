@@ -12,6 +12,7 @@ import (
 
 // Files that hold the results of the production benchmark, relative to the repository.
 const (
+	headlineFile   = "bench/results/headline.json"
 	productionFile = "bench/results/production.json"
 	searchFile     = "bench/results/search.json"
 	largeFile      = "bench/results/large.json"
@@ -20,10 +21,12 @@ const (
 
 // results holds the results of the production benchmark.
 type results struct {
-	Facts facts  `json:"facts"`
-	Lines []line `json:"lines"`
-	Cells []cell `json:"latency,omitempty"`
-	// file is productionFile, searchFile or largeFile. Each can come from a different machine.
+	Facts facts `json:"facts,omitzero"`
+	// Origins replaces Facts in headlineFile, and has the facts of each commit.
+	Origins map[string]facts `json:"origins,omitempty"`
+	Lines   []line           `json:"lines"`
+	Cells   []cell           `json:"latency,omitempty"`
+	// file is one of the files above. Each can come from a different machine.
 	file string
 	// unfinished holds the parts that are running or have failed. They replace only the stored
 	// lines that they have measured.
@@ -96,19 +99,6 @@ func readResults(repo, file string) (r results, err error) {
 	return r, nil
 }
 
-// checkOrigin returns an error unless new results may share a table with r: they must have the same
-// commit, etcd and hardware.
-func (r results) checkOrigin(now facts) error {
-	origin := func(f facts) string {
-		return fmt.Sprintf("commit %s, etcd %s, %s, %d cores", f.Commit, f.Etcd, f.CPU, f.Cores)
-	}
-	if !r.empty() && origin(r.Facts) != origin(now) {
-		return fmt.Errorf("%s is from %s, but this run has %s: rerun all of its parts with "+
-			"--new-table", r.file, origin(r.Facts), origin(now))
-	}
-	return nil
-}
-
 // over returns r with the parts and cells of old that r does not have, in the order of the table.
 func (r results) over(old results) results {
 	all := results{
@@ -128,16 +118,25 @@ func (r results) over(old results) results {
 			all.Cells = append(all.Cells, o)
 		}
 	}
+	slices.SortFunc(all.Cells, func(a, b cell) int { return a.compare(b.cellKey) })
+	if r.file == headlineFile {
+		sortByPart(all.Lines, headlineParts())
+		all.Facts = facts{}
+		all.Origins = originsOf(all.allLines(), r.Facts, old.Origins)
+		return all
+	}
 	if len(all.Lines) > len(r.Lines) || len(all.Cells) > len(r.Cells) {
 		all.Facts.ThrottledRuns += old.Facts.ThrottledRuns // any of them may remain
 	}
-	order := parts()
+	sortByPart(all.Lines, parts())
+	return all
+}
+
+func sortByPart(lines []line, order []part) {
 	place := func(l line) int {
 		return slices.IndexFunc(order, func(p part) bool { return p.name == l.Part })
 	}
-	slices.SortStableFunc(all.Lines, func(a, b line) int { return place(a) - place(b) })
-	slices.SortFunc(all.Cells, func(a, b cell) int { return a.compare(b.cellKey) })
-	return all
+	slices.SortStableFunc(lines, func(a, b line) int { return place(a) - place(b) })
 }
 
 func (r results) cell(key cellKey) (cell, bool) {
@@ -157,20 +156,15 @@ type section struct {
 
 // sections returns the generated parts of the documents.
 func (r results) sections() []section {
-	named := func(name string) marks {
-		return marks{"<!-- " + name + ": begin -->", "<!-- " + name + ": end -->"}
+	switch r.file {
+	case headlineFile:
+		return r.headlineSections()
+	case searchFile:
+		return []section{{"bench/RESULTS.md", marksNamed("search"), r.full()}}
+	case largeFile:
+		return []section{{"bench/RESULTS.md", marksNamed("large"), r.full()}}
 	}
-	if r.file == searchFile {
-		return []section{{"bench/RESULTS.md", named("search"), r.full()}}
-	}
-	if r.file == largeFile {
-		return []section{{"bench/RESULTS.md", named("large"), r.full()}}
-	}
-	return []section{
-		{"bench/RESULTS.md", named("production"), r.full()},
-		{"docs/concepts/performance.md", named("summary"), r.summary()},
-		{"README.md", named("headline"), r.headline()},
-	}
+	return []section{{"bench/RESULTS.md", marksNamed("production"), r.full()}}
 }
 
 // publish stores the results and updates the chart and the documents.
@@ -187,7 +181,7 @@ func (r results) publish(repo string) error {
 	for _, s := range r.sections() {
 		err = errors.Join(err, writeSection(filepath.Join(repo, s.path), s.marks, s.text))
 	}
-	if len(r.chartRoundTrips()) > 0 {
+	if r.file == productionFile && len(r.chartRoundTrips()) > 0 {
 		err = errors.Join(err, r.drawLatency(filepath.Join(repo, latencyChart)))
 	}
 	return err

@@ -9,6 +9,10 @@ import (
 // marks are the two lines that delimit a generated section of a document.
 type marks struct{ begin, end string }
 
+func marksNamed(name string) marks {
+	return marks{"<!-- " + name + ": begin -->", "<!-- " + name + ": end -->"}
+}
+
 // replace puts body between the marks of doc.
 func (m marks) replace(doc, body string) (string, error) {
 	before, rest, found := strings.Cut(doc, m.begin)

@@ -31,6 +31,8 @@ const kvorumName, etcdName = "kvorum", "etcd"
 // tools holds the executables that a benchmark uses.
 type tools struct {
 	subject, peer subject
+	// builder builds the further programs of a part.
+	builder programs.Builder
 }
 
 // prepare builds both systems. With self, the subject is etcd too.
@@ -40,7 +42,7 @@ func prepare(ctx context.Context, self bool, progress *progress) (*tools, error)
 		return nil, err
 	}
 	b := programs.Builder{Repo: repo, Out: filepath.Join(repo, "bench", ".build")}
-	t := &tools{}
+	t := &tools{builder: b}
 	progress.step("building etcd")
 	etcd, err := b.Etcd(ctx)
 	if err != nil {

@@ -17,29 +17,6 @@ const (
 	memberMetric = "median at the slowest member, ms"
 )
 
-// featured lists the condition and the metric of each result on the performance page. The README's
-// table omits the results that its introduction quotes.
-var featured = []struct {
-	condition, metric string
-	inREADME          bool
-}{
-	{apiAllTitle, apiListMetric, false},
-	{apiAllTitle, apiGetMetric, false},
-	{apiAllTitle, apiCreateMetric, false},
-	{apiAllTitle, apiEventMetric, false},
-	{apiAllTitle, apiPauseMetric, false},
-	{apiAllTitle, apiStartupMetric(apiPods), false},
-	{cellKey{wideRTT, 0, opPut, placeEach, 1000}.String(), p50Metric, true},
-	{"puts, 1000 clients", rateMetric, false},
-	{compactionsTitle, p50Metric, true},
-	{compactionsTitle, p99Metric, false},
-	{compactionsTitle, mixCPUMetric, false},
-	{"three members, 1.2 GB of 12 KB pods", "list all pods with RangeStream, s", true},
-	{objectsFootprint.title, anonMetric, true},
-	{lightFootprint.title, anonMetric, true},
-	{"puts, 1 client at the leader", peakMetric, false},
-}
-
 // lines returns a cell's metrics with their targets.
 func (c cell) lines() []line {
 	of := func(metric string, value func(latency) time.Duration) line {
@@ -75,45 +52,18 @@ func (r results) allLines() (all []line) {
 	return append(all, r.Lines...)
 }
 
-// featuredLines returns the featured results that were measured.
-func (r results) featuredLines(forREADME bool) (lines []line) {
-	all := r.allLines()
-	for _, f := range featured {
-		i := slices.IndexFunc(all, func(l line) bool {
-			return l.Condition == f.condition && l.Metric == f.metric
-		})
-		if i >= 0 && (f.inREADME || !forREADME) {
-			lines = append(lines, all[i])
-		}
-	}
-	return lines
-}
-
-// summary renders the generated section of the performance page.
-func (r results) summary() string {
-	text := r.preamble() + lineTable(r.featuredLines(false), false)
-	if len(r.chartRoundTrips()) > 0 {
-		text += "\n![Latency by request rate](../../" + latencyChart + ")\n"
-	}
-	return text
-}
-
 // full renders all results.
 func (r results) full() string {
 	if r.empty() {
 		return ""
 	}
-	return r.preamble() + lineTable(r.Lines, true) + r.matrixTable() + r.delayAccuracy()
+	return r.preamble() + lineTable(r.Lines) + r.matrixTable() + r.delayAccuracy()
 }
 
 // preamble states the origin of the results and counts the targets.
 func (r results) preamble() string {
-	var commits []string
 	var met, checked int
 	for _, l := range r.allLines() {
-		if !slices.Contains(commits, l.Commit) {
-			commits = append(commits, l.Commit)
-		}
 		if isMet, isChecked := l.check(); isChecked {
 			checked++
 			if isMet {
@@ -122,6 +72,7 @@ func (r results) preamble() string {
 		}
 	}
 	f := r.Facts
+	commits := commitsOf(r.allLines())
 	var cells, throttled string
 	if len(r.Cells) > 0 {
 		cells = fmt.Sprintf(", including those of %d cells of the latency matrix", len(r.Cells))
@@ -136,8 +87,8 @@ func (r results) preamble() string {
 		f.FileSystem, f.Go, f.Sync.Seconds()*1e6, met, checked, cells) + throttled
 }
 
-// lineTable renders lines, optionally with the range of the runs.
-func lineTable(lines []line, ranges bool) string {
+// lineTable renders lines with the range of their runs.
+func lineTable(lines []line) string {
 	if len(lines) == 0 {
 		return ""
 	}
@@ -153,7 +104,7 @@ func lineTable(lines []line, ranges bool) string {
 			ratio = fmt.Sprintf("**%.2f**", value)
 		}
 		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s |\n", condition, l.Metric,
-			l.value(kvorumName, ranges), l.value(etcdName, ranges), ratio, l.target())
+			l.value(kvorumName, true), l.value(etcdName, true), ratio, l.target())
 	}
 	return b.String()
 }
@@ -294,17 +245,4 @@ func (r results) delayAccuracy() string {
 		"value is the median\n(minimum to maximum) of all runs with a delay.\n\n" +
 		"| System | Excess p50, ms | Excess p99, ms | Cores for delays | Cores for load |\n" +
 		"|---|--:|--:|--:|--:|\n" + b.String()
-}
-
-// headline renders the README's table.
-func (r results) headline() string {
-	var b strings.Builder
-	b.WriteString("| Workload | Metric | Kvorum | etcd | Ratio |\n|---|---|--:|--:|--:|\n")
-	for _, l := range r.featuredLines(true) {
-		if value, known := l.ratio(); known {
-			fmt.Fprintf(&b, "| %s | %s | %s | %s | %.2f× |\n", l.Condition, l.Metric,
-				l.value(kvorumName, false), l.value(etcdName, false), value)
-		}
-	}
-	return b.String()
 }

@@ -19,9 +19,11 @@ type conditions struct {
 	tls bool
 	// rtt is added to each round trip between members, and sync to each fsync and fdatasync.
 	rtt, sync time.Duration
+	// oneMember starts a single member instead of three.
+	oneMember bool
 }
 
-// testbed is a running cluster of three members under given conditions.
+// testbed is a running cluster under given conditions.
 type testbed struct {
 	*procs.Cluster
 	certs certs
@@ -75,7 +77,11 @@ func (b *testbed) launch(system procs.System, c conditions) (err error) {
 			return fmt.Errorf("failed to create certificates: %w", err)
 		}
 	}
-	b.Cluster, err = procs.New(procs.Config{System: system, Size: members, Dir: b.dir})
+	size := members
+	if c.oneMember {
+		size = 1
+	}
+	b.Cluster, err = procs.New(procs.Config{System: system, Size: size, Dir: b.dir})
 	if err != nil {
 		return err
 	}

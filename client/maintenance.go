@@ -24,7 +24,8 @@ func (c *Client) Alarm(ctx context.Context, req *pb.AlarmRequest) (*pb.AlarmResp
 		})
 }
 
-// Defragment reclaims unused disk space on the first reachable member. It is a no-op on Kvorum.
+// Defragment reclaims unused disk space on the first reachable member. A Kvorum member continues to
+// serve requests, and responds once its database files no longer hold compacted revisions.
 func (c *Client) Defragment(ctx context.Context) (*pb.DefragmentResponse, error) {
 	return invoke(ctx, c, read,
 		func(ctx context.Context, conn *grpc.ClientConn) (*pb.DefragmentResponse, error) {

@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/host/internal/recovery"
 	"github.com/kvorum/kvorum/host/internal/storage"
 	"github.com/kvorum/kvorum/internal/raft/leadertask"
+	"github.com/kvorum/kvorum/internal/util/diskspace"
 	"github.com/kvorum/kvorum/internal/util/tempfs"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -176,14 +177,15 @@ func (m *Member) startArchiver(r *replica.Member) {
 	}
 	recorder := archive.New(cfg)
 	m.recorder = recorder
+	record := func(ctx context.Context) {
+		recorder.RecordAndTest(diskspace.WithMemberDir(ctx, m.cfg.FS, m.cfg.DataDir), tests)
+	}
 	m.running.Go(func() { recorder.Follow(m.ctx) })
 	if m.cfg.Records {
-		m.running.Go(func() { recorder.RecordAndTest(m.ctx, tests) })
+		m.running.Go(func() { record(m.ctx) })
 		return
 	}
 	m.running.Go(func() {
-		leadertask.Run(m.ctx, r, func(ctx context.Context, _ replica.Term) {
-			recorder.RecordAndTest(ctx, tests)
-		})
+		leadertask.Run(m.ctx, r, func(ctx context.Context, _ replica.Term) { record(ctx) })
 	})
 }

@@ -194,8 +194,12 @@ func (m *Member) readBarrier(ctx context.Context) error {
 // ReadStale calls read on the local state, which may lag behind other members, and returns the
 // index of the last applied entry. It returns 0 without calling read if the member has no group yet
 // or must not serve its state (see ErrDiverged and ErrVersion).
+//
+// After a restart, it first waits for the replay of the member's own Raft log, which needs no
+// quorum. The state is then no older than before the restart, except for the entries that
+// Status().Unconfirmed counts.
 func (m *Member) ReadStale(read func()) Index {
-	if m.replicaOrNil() == nil {
+	if m.replicaOrNil() == nil || m.awaitReplay() != nil {
 		return 0
 	}
 	session.RecordUntracedRead()

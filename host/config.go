@@ -134,6 +134,10 @@ type Config struct {
 	// archive. The zero RestorePoint selects the latest state.
 	RestoreArchive archive.Store
 	RestorePoint   archive.Point
+	// StrictRestore makes Open fail if it would ignore RestoreSnapshot or RestoreArchive because
+	// the member was already restored, possibly from another backup. The restore option must then
+	// be removed before the next start.
+	StrictRestore bool
 
 	// Services registers the application's gRPC services. Their handlers propose and read through
 	// m, which blocks until the member has a group. Any member can receive a call. A handler that

@@ -13,7 +13,7 @@ import (
 	"github.com/kvorum/kvorum/host"
 )
 
-func TestR64CopyOfARunningMemberDoesNotStart(t *testing.T) {
+func TestCopyOfARunningMemberDoesNotStart(t *testing.T) {
 	withFakeClock(t, func(t *testing.T, g *group) {
 		g.startExpecting("a", "b", "c")
 		g.wantVoters("a=a b=b c=c")

@@ -83,6 +83,8 @@ type Member struct {
 	witness    *witnessctl.Controller
 	recorder   *archive.Recorder // nil without an archive
 	replayEnd  Index             // last entry of the Raft log at the start
+	// replayIsBlocked is set once awaitReplay has given up.
+	replayIsBlocked atomic.Bool
 
 	// bootstrapped is set if this process created the Raft group. secondGroup is set if that was a
 	// mistake: an existing group already lists a member at this address, so this member stops.

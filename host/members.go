@@ -7,6 +7,7 @@ import (
 	"github.com/kvorum/kvorum/host/internal/hoststate"
 	"github.com/kvorum/kvorum/host/internal/membership"
 	"github.com/kvorum/kvorum/internal/raft/quorum"
+	"github.com/kvorum/kvorum/replica"
 )
 
 // Peer describes a member of a group.
@@ -41,6 +42,16 @@ func (m *Member) peers() (all []hoststate.Peer) {
 		_, all = m.state.Peers()
 	}
 	return all
+}
+
+// nameOf returns the name of a member, or its ID if it has none, like a witness.
+func (m *Member) nameOf(id replica.MemberID) string {
+	for _, p := range m.peers() {
+		if p.ID == id {
+			return p.Name
+		}
+	}
+	return id.String()
 }
 
 func publicPeers(all []hoststate.Peer) []Peer {

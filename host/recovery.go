@@ -33,7 +33,8 @@ func (m *Member) prepareData() error {
 		Kind:      kindOf(c.State), Recalled: c.State.origin().recalled,
 		RestoreSnapshot: c.RestoreSnapshot, RestoreArchive: c.RestoreArchive,
 		RestorePoint: c.RestorePoint, ForceNewCluster: c.ForceNewCluster,
-		Bootstrap: c.Bootstrap, BootstrapExpect: c.BootstrapExpect,
+		StrictRestore: c.StrictRestore,
+		Bootstrap:     c.Bootstrap, BootstrapExpect: c.BootstrapExpect,
 		StopOnDivergence: c.StopOnDivergence, SkipDivergenceCheck: c.SkipDivergenceCheck,
 		Witness: c.Witness, WitnessProvider: c.WitnessProvider,
 	}

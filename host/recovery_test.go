@@ -294,6 +294,10 @@ func TestRestoreIsRejected(t *testing.T) {
 		d.wantError("a", host.Config{RestorePoint: archive.Point{Index: 1}}, "requires")
 		d.mustOpen("a", restore)
 		d.add("a", 2)
+		d.crash("a")
+		d.wantError("a", host.Config{RestoreSnapshot: file, StrictRestore: true},
+			"holds a member's data")
+		d.mustOpen("a", host.Config{StrictRestore: true})
 		d.must(os.Truncate(file, 100))
 		d.wantError("b", restore, "truncated")
 	})

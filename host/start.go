@@ -215,6 +215,7 @@ func (m *Member) start(first hoststate.Initial) error {
 	}
 	o := m.stateOptions()
 	o.First, o.Host.Notifier = first, &m.changes
+	o.AwaitReplay = m.awaitReplay
 	o.Host.PeerTrail = func(id MemberID, checkpoint Index) []uint64 {
 		return m.queryPeer(id, trailMethod, uint64(checkpoint))
 	}
@@ -257,6 +258,7 @@ func (m *Member) start(first hoststate.Initial) error {
 		Addresses: m.addresses, Client: &m.client, Witness: m.witness, Logger: m.cfg.Logger,
 		Quorum: quorum.Checker{
 			Ping: m.witness.Ping, Progress: r.Progress, ElectionTimeout: m.cfg.electionTimeout(),
+			Name: m.nameOf,
 		},
 		StoppedError: func() error { return m.stoppedError(nil) },
 	})

@@ -69,7 +69,7 @@ func TestRaftAdminGoldenSession(t *testing.T) {
 		{"VerifyLeader", "", token, "(" + done + ")?"},
 		{"Snapshot", "", token, "(" + done + ")?"},
 		{"AddNonvoter", "0a0162" + "1203623a31", token, done},
-		{"DemoteVoter", "0a0162", token, "(" + done + "|" + failed + ")"},
+		{"DemoteVoter", "0a0162", token, done},
 		{"RemoveServer", "0a0162", token, done},
 		{"AddVoter", "0a0163" + "1203633a31" + "1801", token, failed}, // with a stale index
 		{"LeadershipTransferToServer", "0a0178" + "1203783a31", token, failed},

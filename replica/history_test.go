@@ -8,9 +8,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestR60EarlierInstallationKeepsItsData returns a machine of an earlier installation, which has
+// TestEarlierInstallationKeepsItsData returns a machine of an earlier installation, which has
 // the same IDs and a longer log, to a new group.
-func TestR60EarlierInstallationKeepsItsData(t *testing.T) {
+func TestEarlierInstallationKeepsItsData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		earlier := newGroup(t, Limits{})
 		for range 20 {
@@ -44,8 +44,8 @@ func TestR60EarlierInstallationKeepsItsData(t *testing.T) {
 	})
 }
 
-// TestR60RevertedMajorityDoesNotOverwrite reverts two members while the third is down.
-func TestR60RevertedMajorityDoesNotOverwrite(t *testing.T) {
+// TestRevertedMajorityDoesNotOverwrite reverts two members while the third is down.
+func TestRevertedMajorityDoesNotOverwrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, Limits{})
 		defer g.close()
@@ -71,7 +71,7 @@ func TestR60RevertedMajorityDoesNotOverwrite(t *testing.T) {
 	})
 }
 
-func TestR63OnePeerDoesNotRemoveAMemberOfAQuorum(t *testing.T) {
+func TestOnePeerDoesNotRemoveAMemberOfAQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, Limits{})
 		defer g.close()

@@ -16,6 +16,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/diskspace"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/workdir"
 	"github.com/kvorum/kvorum/replica/group"
@@ -93,6 +94,10 @@ func InMemory(
 	dir = workdir.ResolveIn(fs, dir)
 	if err := durable.MakeDir(fs, dir); err != nil {
 		return nil, fmt.Errorf("failed to create state directory: %w", err)
+	}
+	// A crash can leave an incomplete copy of the state, whose space the Raft log may need.
+	for _, name := range []string{memoryFile, memoryStaged} {
+		_ = fs.Remove(fs.PathJoin(dir, name+durable.NewSuffix)) // or the next write replaces it
 	}
 	m := &inMemory{fs: fs, dir: dir, state: state}
 	if len(voters) > 0 {
@@ -221,6 +226,9 @@ func (m *inMemory) Stage(pos group.Position, r io.Reader) error {
 		return fmt.Errorf("received snapshot is at index %d term %d, expected index %d term %d",
 			got.Index,
 			got.Term, pos.Index, pos.Term)
+	}
+	if err := diskspace.Check(m.fs, m.dir, int64(len(state)), 0); err != nil {
+		return fmt.Errorf("failed to receive a snapshot: %w: free up disk space", err)
 	}
 	return durable.Replace(m.fs, m.fs.PathJoin(m.dir, memoryStaged),
 		&memoryView{pos: got, state: state})

@@ -19,6 +19,9 @@ type LogStatus struct {
 	// LastContact is the time of the last message from the leader, or the zero time if there has
 	// been none since startup. On the leader, it is the current time.
 	LastContact time.Time
+	// Vote is the candidate that the member has voted for in VoteTerm, the term in its log, or 0.
+	Vote     MemberID
+	VoteTerm Term
 }
 
 // LogStatus returns the status of the member's log. It takes the log's lock.
@@ -27,6 +30,8 @@ func (m *Member) LogStatus() LogStatus {
 	if last, err := m.log.LastIndex(); err == nil {
 		s.Last, s.LastTerm = Index(last), m.termAt(Index(last))
 	}
+	stored := m.log.HardState()
+	s.Vote, s.VoteTerm = MemberID(stored.GetVote()), Term(stored.GetTerm())
 	s.DurableTerm = m.termAt(s.Durable)
 	if m.Leadership().Role == Leader {
 		s.LastContact = time.Now()

@@ -61,6 +61,9 @@ type Status struct {
 	LogBytes int64
 	// LogWrittenBytes is the number of bytes written to the log since it was opened.
 	LogWrittenBytes uint64
+	// Unconfirmed is the number of entries from before the last restart whose commit is unknown.
+	// The member may have applied them then, but does so again only if a leader confirms them.
+	Unconfirmed int
 }
 
 // Open starts a member from the log in cfg.Dir and the state in cfg.StateMachine, which must be
@@ -238,7 +241,7 @@ func (m *Member) Status() Status {
 	return Status{
 		Status: m.driver.Leadership(), Applied: pos.Index, Config: pos.Config,
 		ConfigIndex: pos.ConfigIndex, Queued: m.driver.Queued(), LogBytes: m.log.SizeBytes(),
-		LogWrittenBytes: m.log.Stats().WrittenBytes,
+		LogWrittenBytes: m.log.Stats().WrittenBytes, Unconfirmed: m.countUnconfirmed(),
 	}
 }
 

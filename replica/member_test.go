@@ -597,7 +597,7 @@ func TestLimits(t *testing.T) {
 }
 
 // A disk failure stops the member, and later requests fail instead of hanging.
-func TestR6BrokenDisk(t *testing.T) {
+func TestBrokenDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t, Limits{})
 		n := g.leader()

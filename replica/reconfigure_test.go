@@ -65,9 +65,9 @@ func promote(t *testing.T, n *node, id MemberID) {
 	}
 }
 
-// TestR25GrowAndShrink grows a group from one member to three, and then removes the leader and
+// TestGrowAndShrink grows a group from one member to three, and then removes the leader and
 // a follower in one change.
-func TestR25GrowAndShrink(t *testing.T) {
+func TestGrowAndShrink(t *testing.T) {
 	t.Run("connected", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) { growAndShrink(t, false) })
 	})
@@ -159,9 +159,9 @@ func TestSelfRemovalWithoutTheCommit(t *testing.T) {
 	})
 }
 
-// TestR25CompareAndSet checks that a change with a stale precondition is rejected, that an
+// TestCompareAndSet checks that a change with a stale precondition is rejected, that an
 // unconditional one is applied, and that each kind of rejection has its own error.
-func TestR25CompareAndSet(t *testing.T) {
+func TestCompareAndSet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := groupOf(t, 3)
 		defer g.close()
@@ -243,8 +243,8 @@ func TestReconfigureErrors(t *testing.T) {
 	})
 }
 
-// TestR24Wiped checks that a voter that has lost its disk stops with ErrWiped.
-func TestR24Wiped(t *testing.T) {
+// TestWipedMemberIsRefused checks that a voter that has lost its disk stops with ErrWiped.
+func TestWipedMemberIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := groupOf(t, 3)
 		defer g.close()
@@ -271,10 +271,10 @@ func TestR24Wiped(t *testing.T) {
 	})
 }
 
-// TestR24WipedLearnerIsRefusedAgain has a learner lose its disk and receive a snapshot from a new
+// TestWipedLearnerIsRefusedAgain has a learner lose its disk and receive a snapshot from a new
 // leader. The learner must stop, and must fail every restart with that snapshot, until it is
 // removed and added again with an empty disk.
-func TestR24WipedLearnerIsRefusedAgain(t *testing.T) {
+func TestWipedLearnerIsRefusedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := groupOf(t, 3)
 		defer g.close()
@@ -369,9 +369,9 @@ func (l blockingLog) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// TestR25ChangesRightAfterEachOther proposes a change as soon as the previous one returns, while
+// TestChangesRightAfterEachOther proposes a change as soon as the previous one returns, while
 // the applier is still processing it.
-func TestR25ChangesRightAfterEachOther(t *testing.T) {
+func TestChangesRightAfterEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewMem()
 		state, err := InMemory(fs, "state", []MemberID{1}, &counter{})

@@ -281,7 +281,7 @@ func TestWitnessIgnoresAWrongPeerDown(t *testing.T) {
 	})
 }
 
-func TestR48MemberThatMissedWritesNeverLeads(t *testing.T) {
+func TestMemberThatMissedWritesNeverLeads(t *testing.T) {
 	withWitness(t, 2, func(t *testing.T, g *witnessGroup) {
 		g.stop(g.second)
 		add(t, g.first, 5)
@@ -298,7 +298,7 @@ func TestR48MemberThatMissedWritesNeverLeads(t *testing.T) {
 	})
 }
 
-func TestR50MissingRecordIsNeverRecreated(t *testing.T) {
+func TestMissingRecordIsNeverRecreated(t *testing.T) {
 	withWitness(t, 2, func(t *testing.T, g *witnessGroup) {
 		var record []byte
 		g.store.with(func() { record, g.store.data = g.store.data, nil })
@@ -322,7 +322,7 @@ func TestR50MissingRecordIsNeverRecreated(t *testing.T) {
 
 // The record is rolled back while all members are down, and the member that missed the engagement
 // has no way to notice.
-func TestR50RollbackIsDetectedAfterARestart(t *testing.T) {
+func TestRollbackIsDetectedAfterARestart(t *testing.T) {
 	withWitness(t, 2, func(t *testing.T, g *witnessGroup) {
 		var old []byte
 		g.store.with(func() { old = g.store.data })

@@ -26,7 +26,7 @@ func copyDisk(n *node) *vfs.MemFS {
 	return n.fs.CrashClone(vfs.CrashCloneCfg{})
 }
 
-func TestR51RefusedWritesAreReported(t *testing.T) {
+func TestRefusedWritesAreReported(t *testing.T) {
 	for _, refusal := range []error{errors.New("read-only"), group.ErrWitnessConflict} {
 		withWitness(t, 2, func(t *testing.T, g *witnessGroup) {
 			g.store.with(func() { g.store.refuse = refusal })
@@ -58,7 +58,7 @@ func (r *collidingReader) Read(p []byte) (int, error) {
 
 // The copy is exact, and no member fails while it is in use. The members keep splitting the vote
 // until they have stopped waiting for each other.
-func TestR51CopyOfTheRecordIsDetected(t *testing.T) {
+func TestCopyOfTheRecordIsDetected(t *testing.T) {
 	random := &collidingReader{Reader: rand.Reader}
 	rand.Reader = random
 	defer func() { rand.Reader = random.Reader }()
@@ -105,7 +105,7 @@ func (w *cachedWitness) Swap(ctx context.Context, version string, data []byte) e
 	return w.memoryWitness.Swap(ctx, version, data)
 }
 
-func TestR51StaleCacheIsNotTakenForACopy(t *testing.T) {
+func TestStaleCacheIsNotTakenForACopy(t *testing.T) {
 	withWitness(t, 2, func(t *testing.T, g *witnessGroup) {
 		g.stop(g.second)
 		g.stop(g.first)
@@ -122,7 +122,7 @@ func TestR51StaleCacheIsNotTakenForACopy(t *testing.T) {
 	})
 }
 
-func TestR52RevertedMemberDoesNotLead(t *testing.T) {
+func TestRevertedMemberDoesNotLead(t *testing.T) {
 	for name, c := range map[string]struct{ age, headStart time.Duration }{
 		"both start together":      {0, 0},
 		"it starts somewhat first": {0, 4200 * time.Millisecond},
@@ -153,7 +153,7 @@ func TestR52RevertedMemberDoesNotLead(t *testing.T) {
 	}
 }
 
-func TestR52WitnessShowsThatAllMembersWereReverted(t *testing.T) {
+func TestWitnessShowsThatAllMembersWereReverted(t *testing.T) {
 	withWitness(t, 2, func(t *testing.T, g *witnessGroup) {
 		first, second := copyDisk(g.first), copyDisk(g.second)
 		for range 5 {
@@ -171,7 +171,7 @@ func TestR52WitnessShowsThatAllMembersWereReverted(t *testing.T) {
 	})
 }
 
-func TestR53FollowerStartsAloneAfterAShutdown(t *testing.T) {
+func TestFollowerStartsAloneAfterAShutdown(t *testing.T) {
 	for name, announced := range map[string]bool{"together": true, "one after another": false} {
 		t.Run(name, func(t *testing.T) {
 			withWitness(t, 2, func(t *testing.T, g *witnessGroup) {

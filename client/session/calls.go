@@ -13,8 +13,7 @@ type call struct {
 	turn *Turn
 	// created is the token of a key that this session is known to have created, or 0.
 	created int64
-	// unsettled is set if a request or a key of this call may outlast it unless the call's staging
-	// lease is revoked.
+	// unsettled is set if a create request or a staged key may outlast this call.
 	unsettled bool
 }
 
@@ -50,6 +49,10 @@ func (s *Session) endCall(ctx context.Context, c *call, err error) (*Turn, error
 	}
 	if abandoned {
 		cleanupErr = errors.Join(cleanupErr, s.finishLeaving(ctx, string(c.turn.Key)))
+	}
+	if err != nil && s.expectsLateKey(string(c.turn.Key)) {
+		_, sweepErr := s.deleteLateKey(ctx, string(c.turn.Key))
+		cleanupErr = errors.Join(cleanupErr, sweepErr)
 	}
 	if cleanupErr != nil {
 		chans.Signal(s.cleanupFailed)
@@ -89,6 +92,13 @@ func (s *Session) recordResult(c *call, succeeded bool) (abandoned bool) {
 	return true
 }
 
+// isQueued reports whether an earlier call has returned the position of t, which was not left.
+func (s *Session) isQueued(t *Turn) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.queued[string(t.Key)] == t.Token
+}
+
 // runCleanup continues the revocations and deletions that have failed, until the session ends.
 func (s *Session) runCleanup() {
 	for {
@@ -101,6 +111,9 @@ func (s *Session) runCleanup() {
 		_ = s.staging.revokeRetired(s.ctx)
 		for key := range s.leaving.Range {
 			_ = s.finishLeaving(s.ctx, key.(string))
+		}
+		for _, key := range s.lateKeys() {
+			_, _ = s.deleteLateKey(s.ctx, key)
 		}
 	}
 }

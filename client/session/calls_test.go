@@ -55,6 +55,17 @@ func (s *faultyStore) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnRespons
 
 func openFaulty(t *testing.T, faults ...fault) (*Session, *faultyStore) {
 	t.Helper()
+	return openFaultyWith(t, Config{}, faults...)
+}
+
+// openShared is like openFaulty, with staging leases.
+func openShared(t *testing.T, faults ...fault) (*Session, *faultyStore) {
+	t.Helper()
+	return openFaultyWith(t, Config{SharedLease: true}, faults...)
+}
+
+func openFaultyWith(t *testing.T, cfg Config, faults ...fault) (*Session, *faultyStore) {
+	t.Helper()
 	cluster := &faultyStore{
 		store: newStore(), faults: make(chan fault, len(faults)),
 		delayed: make(chan *pb.TxnRequest, len(faults)),
@@ -62,7 +73,7 @@ func openFaulty(t *testing.T, faults ...fault) (*Session, *faultyStore) {
 	for _, f := range faults {
 		cluster.faults <- f
 	}
-	s, err := open(t.Context(), cluster, Config{})
+	s, err := open(t.Context(), cluster, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +123,8 @@ func TestCanceledCallKeepsTheLockOfAConcurrentCall(t *testing.T) {
 	for _, faults := range faultAtEachRequest(loseResponse, loseRequest) {
 		for _, join := range []joinFunc{(*Session).Campaign, (*Session).Queue} {
 			synctest.Test(t, func(t *testing.T) {
-				s, cluster := openFaulty(t, faults...)
+				cfg := Config{SharedLease: len(faults) == 3} // only then is there a third request
+				s, cluster := openFaultyWith(t, cfg, faults...)
 				cancel := startCall(t, s, (*Session).Campaign)
 				if _, err := join(s, t.Context(), "l", nil); err != nil {
 					t.Fatal(err)
@@ -144,7 +156,7 @@ func TestOnlyTheLastCanceledCallDeletesTheKey(t *testing.T) {
 // call created the key: the application may hold the same lock with the session's lease.
 func TestFailedCallKeepsALockOfAnotherAPI(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, cluster := openFaulty(t, loseResponse, rejectRequest, loseResponse)
+		s, cluster := openShared(t, loseResponse, rejectRequest, loseResponse)
 		cluster.putLocked(&pb.PutRequest{Key: s.newTurn("l").Key, Lease: s.Lease()})
 		if _, err := s.Lock(t.Context(), "l"); !errors.Is(err, rpctypes.ErrGRPCNoSpace) {
 			t.Fatal(err)

@@ -26,8 +26,7 @@ func TestSecondCampaignUpdatesTheValue(t *testing.T) {
 		t.Fatal(err)
 	}
 	kv, _, err := first(t.Context(), cluster, queuePrefix("e"))
-	// The key was written twice after its creation: by the move, and by the update.
-	if err != nil || string(kv.Value) != "two" || kv.ModRevision != elected.Token+2 {
+	if err != nil || string(kv.Value) != "two" || kv.ModRevision != elected.Token+1 {
 		t.Errorf("the leader key is %v, %v", kv, err)
 	}
 }

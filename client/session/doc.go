@@ -21,9 +21,8 @@
 // it resumes. A hypervisor can also hide a pause from all clocks. Use the fencing token to protect
 // operations that require mutual exclusion.
 //
-// A request that has timed out may still be applied. So that it can be canceled, the session
-// creates each key under a temporary second lease, and then moves the key to its own lease. Other
-// clients see two writes with the same value.
+// A request that has timed out may still be applied. After such a request, the session watches its
+// key, and deletes the key if no caller has received it. See also [Config.SharedLease].
 //
-// Each session runs three goroutines. Close waits for them to exit.
+// Each session runs three goroutines, and one for each watched key. Close waits for them to exit.
 package session

@@ -13,12 +13,13 @@ import (
 	"github.com/kvorum/kvorum/client"
 )
 
-// The naive way to join a queue is one request: "create the key unless it exists". If that request
+// A session joins a queue with one request: "create the key unless it exists". If that request
 // times out, it can still be applied at any later time, and then creates a key that no caller
-// releases. The session cannot just delete such a key. Every lock library derives the same key from
-// the lease, so the key may be a lock that is held.
+// releases. The session watches for such a key and deletes it; see latekey.go.
 //
-// The session therefore creates the key under a temporary *staging lease*, and then moves it:
+// Every lock library derives the same key from the lease, so that key may also be a lock that
+// another library holds. Where the session could not tell them apart, it creates the key under a
+// temporary *staging lease*, and moves it:
 //
 //	absent --- create ---> staged --- move ---> queued (attached to the session's lease)
 //	   ^                      |                    |
@@ -53,10 +54,26 @@ func (s *Session) enqueue(ctx context.Context, c *call, value []byte, update boo
 	return nil
 }
 
+// needsStaging reports whether the session could not watch for a late key with this value.
+func (s *Session) needsStaging(value []byte) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// Every library's lock has an empty value.
+	isAmbiguous := s.shared || (s.exposed.Load() && len(value) == 0)
+	return isAmbiguous || len(s.late) >= maxLateKeys
+}
+
 // createKey creates or finds the key, and ensures that it is attached to the session's lease.
 func (s *Session) createKey(ctx context.Context, c *call, value []byte) (*mvccpb.KeyValue, error) {
-	if s.singleLock {
-		return s.createAndMove(ctx, c, value, s.lease)
+	if !s.needsStaging(value) {
+		kv, err := s.createAndMove(ctx, c, value, s.lease)
+		if c.unsettled {
+			s.expectLateKey(string(c.turn.Key), value)
+		}
+		if err == nil && s.resumed && !s.isQueued(c.turn) {
+			c.created = c.turn.Token // the key may be from the previous process, which is gone
+		}
+		return kv, err
 	}
 	lease, err := s.staging.take(ctx)
 	if errors.Is(err, errLeaseLimit) {

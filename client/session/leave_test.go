@@ -37,9 +37,9 @@ func (s *delayingStore) resume() {
 	s.limit = 0
 }
 
-// TestR21CleanupOutlastsTheCall rejects deletions until a canceled Lock has returned. Its key must
+// TestCleanupOutlastsTheCall rejects deletions until a canceled Lock has returned. Its key must
 // not block the next client, whether or not the creation of the key was acknowledged.
-func TestR21CleanupOutlastsTheCall(t *testing.T) {
+func TestCleanupOutlastsTheCall(t *testing.T) {
 	for _, unknown := range []int{0, 3} {
 		synctest.Test(t, func(t *testing.T) {
 			cluster := &delayingStore{store: newStore(), limit: 1 << 20}
@@ -68,9 +68,9 @@ func TestR21CleanupOutlastsTheCall(t *testing.T) {
 	}
 }
 
-// TestR21LateDeletionKeepsTheNextLock applies the cleanup of a canceled Lock only after the session
+// TestLateDeletionKeepsTheNextLock applies the cleanup of a canceled Lock only after the session
 // has acquired the lock with another call.
-func TestR21LateDeletionKeepsTheNextLock(t *testing.T) {
+func TestLateDeletionKeepsTheNextLock(t *testing.T) {
 	for name, limit := range map[string]int{"cleanup is retried": 1, "cleanup fails": 1 << 20} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { testLateDeletion(t, limit) })

@@ -14,7 +14,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/internal/util/singlelock"
 )
 
 const (
@@ -60,6 +59,16 @@ type Config struct {
 	// Set it if goroutines share the session. By default, as in etcd, a lock belongs to the
 	// session: every caller gets it, and any Leave releases it.
 	ExclusiveLocks bool
+	// SharedLease must be set if another library, such as etcd's concurrency package, uses the
+	// session's lease to campaign in the same election with the same value. Otherwise the cleanup
+	// after a lost request could end that library's leadership. Joining a queue then takes a second
+	// lease and two writes, so observers other than Observe may report a new leader twice.
+	SharedLease bool
+	// Lease, if not 0, is an existing lease that the session takes over instead of granting one,
+	// and whose TTL applies. A program that restarts within that TTL can pass its previous
+	// Session.Lease. Lock and Campaign then resume its positions, with the same fencing tokens. The
+	// previous process must have ended. If the lease has expired, Open returns ErrNoLease.
+	Lease int64
 }
 
 func (c *Config) validate() error {
@@ -86,7 +95,7 @@ type Session struct {
 	// ctx is canceled by Close, or with an ErrLost cause when the lease may have expired.
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
-	running sync.WaitGroup // runKeepAlive and runCleanup
+	running sync.WaitGroup // runKeepAlive, runCleanup and runLateKey
 	// until is the earliest time at which the lease can expire.
 	until atomic.Pointer[expiry]
 	// mu guards calls, queued and additions to leaving. It is not held during requests.
@@ -96,11 +105,15 @@ type Session struct {
 	queued map[string]int64
 	// leaving maps a key to the Turn whose deletion has started, but is not confirmed.
 	leaving sync.Map
+	// late holds the values with which a lost request may still create each key. mu guards it.
+	late    map[string][]string
 	staging stagingLeases
 	// cleanupFailed wakes runCleanup.
 	cleanupFailed chan struct{}
-	exclusive     bool // Config.ExclusiveLocks
-	singleLock    bool // see package singlelock
+	exclusive     bool        // Config.ExclusiveLocks
+	shared        bool        // Config.SharedLease
+	exposed       atomic.Bool // Lease has been called, so another library may use the lease
+	resumed       bool        // Config.Lease is set
 	local         localQueues
 	// responsive is canceled, and replaced, when a keep-alive fails.
 	responsive atomic.Pointer[context.Context]
@@ -117,18 +130,16 @@ func open(ctx context.Context, c kvClient, cfg Config) (*Session, error) {
 		return nil, fmt.Errorf("open session: %w", err)
 	}
 	began, suspended := time.Now(), totalSuspended()
-	reqCtx, cancel := context.WithTimeout(ctx, cfg.RequestTimeout)
-	defer cancel()
-	resp, err := c.LeaseGrant(reqCtx, &pb.LeaseGrantRequest{TTL: int64(cfg.TTL / time.Second)})
+	lease, ttl, err := obtainLease(ctx, c, cfg)
 	if err != nil {
-		return nil, fmt.Errorf("failed to grant lease: %w", err)
+		return nil, err
 	}
 	s := &Session{
-		retrier: retrier{client: c, timeout: cfg.RequestTimeout}, lease: resp.ID,
-		ttl: time.Duration(resp.TTL) * time.Second, cleanupFailed: make(chan struct{}, 1),
+		retrier: retrier{client: c, timeout: cfg.RequestTimeout}, lease: lease,
+		ttl: ttl, cleanupFailed: make(chan struct{}, 1),
 		exclusive: cfg.ExclusiveLocks, calls: map[string]callGroup{}, queued: map[string]int64{},
-		singleLock: singlelock.IsMarked(ctx),
-		local:      localQueues{callers: map[string][]chan struct{}{}},
+		shared: cfg.SharedLease, resumed: cfg.Lease != 0,
+		local: localQueues{callers: map[string][]chan struct{}{}},
 	}
 	s.staging = stagingLeases{
 		retrier: s.retrier, owner: s.lease, ttl: s.ttl, retired: map[int64]bool{},
@@ -154,6 +165,25 @@ func open(ctx context.Context, c kvClient, cfg Config) (*Session, error) {
 	s.running.Go(func() { s.runKeepAlive(k) })
 	s.running.Go(s.runCleanup)
 	return s, nil
+}
+
+// obtainLease grants a lease, or renews Config.Lease.
+func obtainLease(ctx context.Context, c kvClient, cfg Config) (int64, time.Duration, error) {
+	ctx, cancel := context.WithTimeout(ctx, cfg.RequestTimeout)
+	defer cancel()
+	if cfg.Lease == 0 {
+		resp, err := c.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: int64(cfg.TTL / time.Second)})
+		if err != nil {
+			return 0, 0, fmt.Errorf("failed to grant lease: %w", err)
+		}
+		return resp.ID, time.Duration(resp.TTL) * time.Second, nil
+	}
+	ttl, err := renewer{client: c, lease: cfg.Lease}.renew(ctx)
+	if err != nil {
+		return 0, 0, fmt.Errorf("failed to resume lease %x: %w", cfg.Lease, err)
+	}
+	cfg.TTL = ttl
+	return cfg.Lease, ttl, cfg.validate()
 }
 
 func (s *Session) resetResponsive() context.CancelFunc {
@@ -213,9 +243,12 @@ func (s *Session) renewUntilResume(k renewer) error {
 // Lease returns the lease ID. Keys attached to the lease are deleted when the session ends.
 //
 // A lock's key is named after the lease, so another library that locks the same name with this
-// lease shares the key. A failed call of the session never deletes a key that the library has
-// created. It does delete its own key, even if the library has started to use it in the meantime.
-func (s *Session) Lease() int64 { return s.lease }
+// lease shares the key. Once Lease has been called, Lock therefore behaves as with
+// Config.SharedLease. A failed call deletes its own key, even if the library has started to use it.
+func (s *Session) Lease() int64 {
+	s.exposed.Store(true)
+	return s.lease
+}
 
 // TTL returns the time to live that the cluster granted.
 func (s *Session) TTL() time.Duration { return s.ttl }
@@ -260,7 +293,9 @@ func (s *Session) Renew(ctx context.Context) error {
 // Close revokes the lease, which deletes the session's remaining keys. If revocation fails, Close
 // returns the error and the lease expires after its TTL.
 func (s *Session) Close() error {
+	s.mu.Lock() // see expectLateKey
 	s.cancel(nil)
+	s.mu.Unlock()
 	s.running.Wait()
 	ctx, cancel := context.WithTimeout(context.Background(), s.timeout)
 	defer cancel()

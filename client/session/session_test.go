@@ -310,7 +310,7 @@ func TestObserve(t *testing.T) {
 		if err := one.Leave(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		want("two 4")
+		want("two 3")
 		stop()
 		if err := <-ended; !errors.Is(err, context.Canceled) {
 			t.Errorf("observe returned %v", err)

@@ -18,7 +18,6 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/util/retry"
-	"github.com/kvorum/kvorum/internal/util/singlelock"
 )
 
 func mustLock(t *testing.T, s *Session) *Turn {
@@ -48,8 +47,8 @@ func joinLock(s *Session, ctx context.Context, name string, _ []byte) (*Turn, er
 	return s.Lock(ctx, name)
 }
 
-// TestR21FailedCallLeavesNoKey cancels each kind of call after a fault at each of its requests.
-func TestR21FailedCallLeavesNoKey(t *testing.T) {
+// TestFailedCallLeavesNoKey cancels each kind of call after a fault at each of its requests.
+func TestFailedCallLeavesNoKey(t *testing.T) {
 	joins := map[string]joinFunc{
 		"Lock": joinLock, "Campaign": (*Session).Campaign, "Queue": (*Session).Queue,
 	}
@@ -59,7 +58,7 @@ func TestR21FailedCallLeavesNoKey(t *testing.T) {
 				continue
 			}
 			synctest.Test(t, func(t *testing.T) {
-				s, cluster := openFaulty(t, faults...)
+				s, cluster := openShared(t, faults...)
 				startCall(t, s, join)()
 				if len(cluster.delayed) > 0 {
 					cluster.deliver(t)
@@ -72,13 +71,13 @@ func TestR21FailedCallLeavesNoKey(t *testing.T) {
 	}
 }
 
-// TestR21DelayedRequestLeavesNoKey applies a request after its retry has succeeded, and the lock
+// TestDelayedRequestLeavesNoKey applies a request after its retry has succeeded, and the lock
 // has been released once or several times.
-func TestR21DelayedRequestLeavesNoKey(t *testing.T) {
+func TestDelayedRequestLeavesNoKey(t *testing.T) {
 	for _, faults := range faultAtEachRequest(delayRequest) {
 		for _, locks := range []int{1, 3} {
 			synctest.Test(t, func(t *testing.T) {
-				s, cluster := openFaulty(t, faults...)
+				s, cluster := openShared(t, faults...)
 				for range locks {
 					mustLeave(t, mustLock(t, s))
 				}
@@ -91,7 +90,7 @@ func TestR21DelayedRequestLeavesNoKey(t *testing.T) {
 
 func TestDelayedRequestKeepsAHeldLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, cluster := openFaulty(t, delayRequest)
+		s, cluster := openShared(t, delayRequest)
 		startCall(t, s, (*Session).Campaign)()
 		mustLock(t, s)
 		cluster.deliver(t)
@@ -111,12 +110,28 @@ func (s *store) lockLikeEtcd(lease int64) int64 {
 	return s.keys[s.find(key)].CreateRevision
 }
 
-// TestR21DelayedRequestKeepsALockOfAnotherAPI uses the session's lease with etcd's Mutex. The
+// A program of release 0.6.0 shares its lease without Config.SharedLease.
+func TestLostRequestKeepsLaterLocksOfALibraryThatWasGivenTheLease(t *testing.T) {
+	for _, givenFirst := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			s, cluster := openFaulty(t, loseRequest)
+			if givenFirst {
+				s.Lease()
+			}
+			startCall(t, s, (*Session).Campaign)()
+			cluster.lockLikeEtcd(s.Lease())
+			synctest.Wait()
+			cluster.wantLock(t, context.DeadlineExceeded)
+		})
+	}
+}
+
+// TestDelayedRequestKeepsALockOfAnotherAPI uses the session's lease with etcd's Mutex. The
 // delayed request is applied before that, after that, or never.
-func TestR21DelayedRequestKeepsALockOfAnotherAPI(t *testing.T) {
+func TestDelayedRequestKeepsALockOfAnotherAPI(t *testing.T) {
 	for _, applied := range []string{"before", "after", "never"} {
 		synctest.Test(t, func(t *testing.T) {
-			s, cluster := openFaulty(t, delayRequest)
+			s, cluster := openShared(t, delayRequest)
 			mustLeave(t, mustLock(t, s))
 			if applied == "before" {
 				cluster.deliver(t)
@@ -134,12 +149,12 @@ func TestR21DelayedRequestKeepsALockOfAnotherAPI(t *testing.T) {
 	}
 }
 
-// TestR21FailedCallKeepsAnExistingKey cancels a call while etcd's Mutex holds the lock with the
+// TestFailedCallKeepsAnExistingKey cancels a call while etcd's Mutex holds the lock with the
 // session's lease.
-func TestR21FailedCallKeepsAnExistingKey(t *testing.T) {
+func TestFailedCallKeepsAnExistingKey(t *testing.T) {
 	for _, faults := range [][]fault{{loseResponse}, {loseRequest}, {noFault, loseResponse}} {
 		synctest.Test(t, func(t *testing.T) {
-			s, cluster := openFaulty(t, faults...)
+			s, cluster := openShared(t, faults...)
 			token := cluster.lockLikeEtcd(s.Lease())
 			startCall(t, s, joinLock)()
 			if queue := cluster.queue(); !slices.Equal(queue, []int64{token}) {
@@ -167,7 +182,7 @@ func (s *store) expireStagingLeases(owner *Session) {
 func TestStagingLeaseExpires(t *testing.T) {
 	for _, faults := range [][]fault{{loseRequest}, {noFault, loseRequest}} {
 		synctest.Test(t, func(t *testing.T) {
-			s, cluster := openFaulty(t, faults...)
+			s, cluster := openShared(t, faults...)
 			time.AfterFunc(retryDelay/2, func() { cluster.expireStagingLeases(s) })
 			lock := mustLock(t, s)
 			cluster.expireStagingLeases(s)
@@ -181,7 +196,7 @@ func TestStagingLeaseExpires(t *testing.T) {
 func TestStagingLeaseIsReusedAndRevoked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newStore()
-		s := opened(t, cluster, Config{})
+		s := opened(t, cluster, Config{SharedLease: true})
 		wantLeases := func(want int, when string) {
 			t.Helper()
 			if got := len(cluster.leaseIDs()); got != want {
@@ -202,33 +217,22 @@ func TestStagingLeaseIsReusedAndRevoked(t *testing.T) {
 	})
 }
 
-// TestLockWithoutAStagingLease covers a cluster at its lease limit, and Kvorum's own commands.
-func TestLockWithoutAStagingLease(t *testing.T) {
-	for _, atLimit := range []bool{true, false} {
-		synctest.Test(t, func(t *testing.T) {
-			ctx, cluster := t.Context(), newStore()
-			if atLimit {
-				cluster.maxLeases = 1
-			} else {
-				ctx = singlelock.Mark(ctx)
-			}
-			s, err := open(ctx, cluster, Config{})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer s.Close()
-			mustLock(t, s)
-			if len(cluster.events) != 1 || cluster.keys[0].Lease != s.Lease() {
-				t.Errorf("at the limit: %t; the writes are %v", atLimit, cluster.events)
-			}
-		})
-	}
+func TestSharedSessionLocksAtTheLeaseLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newStore()
+		cluster.maxLeases = 1
+		s := opened(t, cluster, Config{SharedLease: true})
+		mustLock(t, s)
+		if len(cluster.events) != 1 || cluster.keys[0].Lease != s.Lease() {
+			t.Errorf("the writes are %v", cluster.events)
+		}
+	})
 }
 
 // TestObserveHidesStaging delays the move, so that an observer sees both writes of the key.
 func TestObserveHidesStaging(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, cluster := openFaulty(t, noFault, loseRequest)
+		s, cluster := openShared(t, noFault, loseRequest)
 		var leases []int64
 		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 		defer stop()
@@ -269,7 +273,7 @@ func (s lateRevokingStore) LeaseRevoke(
 func TestRevocationOutlastsTheCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := lateRevokingStore{newStore(), time.Now().Add(2 * DefaultRequestTimeout)}
-		s, err := open(t.Context(), cluster, Config{})
+		s, err := open(t.Context(), cluster, Config{SharedLease: true})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -337,16 +341,18 @@ func send[R any](s *lossyStore, apply func() (*R, error)) (*R, error) {
 	return nil, client.ErrUnknown
 }
 
-// TestR21LocksOnALossyNetwork checks that a held lock is never released, and that no key remains
+// TestLocksOnALossyNetwork checks that a held lock is never released, and that no key remains
 // once all requests have arrived.
-func TestR21LocksOnALossyNetwork(t *testing.T) {
-	for seed := range uint64(200) {
+func TestLocksOnALossyNetwork(t *testing.T) {
+	for seed := range uint64(400) {
 		synctest.Test(t, func(t *testing.T) {
 			cluster := &lossyStore{store: newStore(), random: rand.New(rand.NewPCG(seed, 0))}
 			var workers sync.WaitGroup
 			var sessions []*Session
 			for range 2 {
-				s, err := open(t.Context(), cluster, Config{ExclusiveLocks: true})
+				s, err := open(t.Context(), cluster, Config{
+					ExclusiveLocks: true, SharedLease: seed%2 == 0,
+				})
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -35,8 +35,9 @@ type Turn struct {
 // ends. Goroutines that share the session exclude each other only with Config.ExclusiveLocks.
 //
 // After an error, the session leaves the queue unless an earlier or concurrent call uses the
-// position. It also cancels requests that are still in flight, so that none acquires the lock
-// later. This can delay the return by Config.RequestTimeout, and then continues in the background.
+// position. That can delay the return by Config.RequestTimeout, and then continues in the
+// background. If a request that was still in flight acquires the lock later, the session releases
+// it.
 func (s *Session) Lock(ctx context.Context, name string) (*Turn, error) {
 	if !s.exclusive {
 		return s.acquire(ctx, name, nil, false)

@@ -61,9 +61,9 @@ func httpFirstLine(
 	return resp.StatusCode, text
 }
 
-// TestR27EveryAPIRequiresAuth calls each API of a member with authentication enabled: anonymously,
+// TestEveryAPIRequiresAuth calls each API of a member with authentication enabled: anonymously,
 // as an ordinary user, with a wrong password, and as root.
-func TestR27EveryAPIRequiresAuth(t *testing.T) {
+func TestEveryAPIRequiresAuth(t *testing.T) {
 	s := startServed(t, "http", "--bcrypt-cost=4")
 	addUsers(t, []string{"--endpoints=" + s.client}, "--new-user-password=alicepw")
 	login := func(name, password string) string {

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -96,4 +97,33 @@ func TestAutopilotIfNew(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A deployment may keep the variable, but blank it once authentication is enabled.
+func TestEmptyRootPasswordStopsOnlyANewMember(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	const empty = "--initial-root-password="
+	dir := t.TempDir()
+	var members []*served
+	var initial []string
+	for _, name := range []string{"a", "b", "c"} {
+		s, peer := newMember(t, dir, name, "--autopilot", stableLeader)
+		members, initial = append(members, s), append(initial, name+"="+peer)
+	}
+	for _, s := range members {
+		s.args = append(s.args, "--initial-cluster="+strings.Join(initial, ","))
+	}
+	a, c := members[0], members[2]
+	a.run(t)
+	members[1].run(t)
+	expect(t, 2, append(slices.Clone(c.args), empty), "--initial-root-password is empty")
+	c.start(t)
+	expect(t, 0, c.command("put", "key", "value"))
+	c.halt()
+	must(t)(nil, os.RemoveAll(filepath.Join(dir, "c")))
+	c.args = append(c.args, empty)
+	c.start(t)
+	expect(t, 0, c.command("get", "key"), "value")
 }

@@ -337,7 +337,8 @@ func TestDeleteAllRequiresConfirmation(t *testing.T) {
 		}
 	}
 	mustRun(t, []string{connect}, "put a 1")
-	if r := runLine(t, "", "del", "--prefix", "", connect); r.out != "1\n" || r.errOut != "" {
+	r := runLine(t, "", "del", "--prefix", "", connect)
+	if r.out != "1\n" || !strings.HasPrefix(r.errOut, "To restore the deleted keys") {
 		t.Errorf("a script: %v", r)
 	}
 }

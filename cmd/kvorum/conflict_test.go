@@ -41,9 +41,9 @@ func startFounders(t *testing.T, members ...*served) {
 	awaitResult(t, 0, members[0].command("status"), "leader")
 }
 
-// TestR63MachineOfAnEarlierInstallation installs a cluster again with the same flags, and then
+// TestMachineOfAnEarlierInstallation installs a cluster again with the same flags, and then
 // returns one of the old disks. Neither side stops or loses data until the operator chooses.
-func TestR63MachineOfAnEarlierInstallation(t *testing.T) {
+func TestMachineOfAnEarlierInstallation(t *testing.T) {
 	if runInSubprocess(t) {
 		return
 	}
@@ -113,7 +113,7 @@ func TestR63MachineOfAnEarlierInstallation(t *testing.T) {
 	}
 }
 
-func TestR64CopyDoesNotTakeOverAPeerURL(t *testing.T) {
+func TestCopyDoesNotTakeOverAPeerURL(t *testing.T) {
 	if runInSubprocess(t) {
 		return
 	}

@@ -48,6 +48,7 @@ func TestCredentials(t *testing.T) {
 		{"issue", d.issue},
 		{"renewal", d.renew},
 		{"leak of a client's key", d.leakClient},
+		{"mistaken revocation", d.revokeByMistake},
 		{"leak of the administrator's key", d.leakAdministrator},
 		{"leak of a member's keys", d.leakMember},
 		{"leak of root's password", d.leakPassword},
@@ -119,6 +120,20 @@ func (d *credentialDrill) leakClient() {
 	d.revoke("a", "--remove app --client app", "clients/app")
 	d.remember("clients/app")
 	d.start("c")
+}
+
+// revokeByMistake installs the withdrawal on another member than the revocation.
+func (d *credentialDrill) revokeByMistake() {
+	latest := d.credentials[len(d.credentials)-1]
+	d.mustRun("a", "cp prod/clients/app.* .")
+	d.revoke("a", "--remove app", "clients/app")
+	d.mustRun("a", "kvorum init prod --unrevoke app")
+	d.install("b")
+	for i := range d.running {
+		d.await(fmt.Sprintf("curl -sS --cacert prod/ca.crt --cert app.crt --key app.key "+
+			"https://127.0.0.1:%d/version", d.basePort+3*i))
+	}
+	latest.invalid = false
 }
 
 func (d *credentialDrill) leakAdministrator() {

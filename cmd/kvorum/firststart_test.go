@@ -199,6 +199,9 @@ func TestCallWaitsUntilAuthIsEnabled(t *testing.T) {
 
 // TestRestoreKeepsAutopilot restores into an existing directory, like a volume, and into a new one.
 func TestRestoreKeepsAutopilot(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	for flag, want := range map[string]bool{"--autopilot": true, "--autopilot=false": false} {
 		dir := t.TempDir()
 		archive := filepath.Join(dir, "archive")

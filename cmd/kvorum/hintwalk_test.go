@@ -3,6 +3,8 @@ package main
 import (
 	"fmt"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -97,6 +99,9 @@ func TestHintsWork(t *testing.T) {
 		again: "get k --endpoints=http://" + s.client,
 	})
 	w.do(hintCase{line: "get k --endpoints=" + s.peer, again: "get k " + address})
+	web := httptest.NewServer(http.NotFoundHandler()) // like raftexample's port
+	defer web.Close()
+	w.do(hintCase{line: "get k --endpoints=" + web.URL, again: "get k " + address})
 	silent, err := net.Listen("tcp", "127.0.0.1:0") // simulates a paused member
 	if err != nil {
 		t.Fatal(err)

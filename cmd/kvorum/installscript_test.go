@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"filippo.io/age"
 )
 
 // fakeRoot replaces what install.sh needs from root and from systemd. Every start runs the file
@@ -63,6 +65,12 @@ func (m scriptMachine) write(name, text string) {
 	must(m.t)(nil, os.WriteFile(filepath.Join(m.dir, name), []byte(text), 0o600))
 }
 
+func (m scriptMachine) newArchiveKey() string {
+	key, err := age.GenerateX25519Identity()
+	must(m.t)(nil, err)
+	return key.String() + "\n"
+}
+
 // install runs the script, and checks its exit status and parts of its output.
 func (m scriptMachine) install(options string, status int, want ...string) {
 	m.t.Helper()
@@ -81,6 +89,9 @@ func (m scriptMachine) install(options string, status int, want ...string) {
 }
 
 func TestInstallScriptKeepsSettings(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	const config = "etc/kvorum/kvorum.yaml"
 	for _, fromOldRelease := range []bool{false, true} {
 		m := newScriptMachine(t)
@@ -109,7 +120,87 @@ func TestInstallScriptKeepsSettings(t *testing.T) {
 	}
 }
 
+func TestInstallScriptReportsAConflict(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	const config = "etc/kvorum/kvorum.yaml"
+	m := newScriptMachine(t)
+	m.install("--no-start", 0, "installed member a")
+	m.write(config, strings.Replace(m.read(config), "2GiB", "5GiB", 1))
+	m.init("--memory-budget=3GiB")
+	m.install("--force", 0, "warning: the directory's new value of memory-budget is not applied")
+}
+
+func TestInstallScriptRepairsATruncatedConfiguration(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	const config = "etc/kvorum/kvorum.yaml"
+	m := newScriptMachine(t)
+	m.install("--no-start", 0, "installed member a")
+	intact := m.read(config)
+	for _, size := range []int{0, 512} {
+		m.write(config, intact[:size])
+		m.install("--force", 0, "configured member a")
+		if m.read(config) != intact {
+			t.Errorf("a file of %d bytes was not repaired", size)
+		}
+	}
+}
+
+func TestInstallScriptRejectsDamagedFiles(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	m := newScriptMachine(t)
+	m.write("prod/a/archive.key", m.newArchiveKey())
+	m.install("--no-start", 0, "installed member a")
+	for _, name := range []string{"archive.key", "ca.crt", "revoked.crl", "peer.crt"} {
+		intact := m.read("prod/a/" + name)
+		for _, size := range []int{0, len(intact) - 9} {
+			m.write("prod/a/"+name, intact[:size])
+			m.install("--force", 1, name, "nothing was installed")
+		}
+		m.write("prod/a/"+name, intact)
+	}
+}
+
+func TestInstallScriptReportsAnOutdatedList(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	m := newScriptMachine(t)
+	m.init("--client=app")
+	restore := m.backUp()
+	m.init("--remove=app")
+	m.install("--no-start", 0, "installed member a")
+	restore()
+	m.install("", 0, "warning: this revoked.crl lacks revocations")
+}
+
+func TestInstallScriptGivesASuccessorNoRevocationOfAMove(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	m := newScriptMachine(t)
+	m.init("b=192.0.2.2", "c=192.0.2.3")
+	m.init("--remove=a", "a=192.0.2.4")
+	m.init("--remove=b", "b=192.0.2.5")
+	m.write("prod/a/on-start", `cd ../.. && touch running && mkdir -p proc/net &&
+		echo 0: - - 0A - - - 0 - 77 >proc/net/tcp`)
+	for _, want := range []string{"revoked-joining.crl", "revoked.crl"} {
+		m.install("", 0, "member a")
+		if m.read("etc/kvorum/revoked.crl") != m.read("prod/a/"+want) {
+			t.Errorf("the machine does not have %s", want)
+		}
+	}
+}
+
 func TestInstallScriptFromAnotherDirectory(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	m := newScriptMachine(t)
 	m.install("--no-start", 0, "installed member a")
 	must(t)(nil, os.RemoveAll(filepath.Join(m.dir, "prod")))
@@ -119,8 +210,11 @@ func TestInstallScriptFromAnotherDirectory(t *testing.T) {
 }
 
 func TestInstallScriptKeepsArchiveKeys(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	m := newScriptMachine(t)
-	const lost, current = "AGE-SECRET-KEY-1LOST\n", "AGE-SECRET-KEY-1CURRENT\n"
+	lost, current := m.newArchiveKey(), m.newArchiveKey()
 	m.write("prod/a/archive.key", lost)
 	m.install("--no-start", 0, "installed member a")
 	m.write("prod/a/archive.key", current)
@@ -135,9 +229,12 @@ func TestInstallScriptKeepsArchiveKeys(t *testing.T) {
 
 // A directory that is restored from a backup may predate the rotation of a leaked key.
 func TestInstallScriptDoesNotReactivateAnArchiveKey(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	m := newScriptMachine(t)
-	const retired = "# kvorum: next-key-decrypts-only\n"
-	const leaked, current = "AGE-SECRET-KEY-1LEAKED\n", "AGE-SECRET-KEY-1CURRENT\n"
+	const retired = "#kvorum: next-key-decrypts-only (leaked)\n"
+	leaked, current := m.newArchiveKey(), m.newArchiveKey()
 	m.write("prod/a/archive.key", retired+leaked+current)
 	m.install("--no-start", 0, "installed member a")
 	m.install("--force", 0, "configured member a")
@@ -149,11 +246,14 @@ func TestInstallScriptDoesNotReactivateAnArchiveKey(t *testing.T) {
 		t.Fatal("the machine's key file has changed")
 	}
 
-	m.write("prod/a/archive.key", retired+leaked+"AGE-SECRET-KEY-1NEXT\n")
+	m.write("prod/a/archive.key", retired+leaked+m.newArchiveKey())
 	m.install("--force", 0, "kept this machine's archive keys")
 }
 
 func TestInstallScriptSkipsNoStepOfARotation(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	m := newScriptMachine(t)
 	m.install("--no-start", 0, "installed member a")
 	m.write("running", "")
@@ -171,6 +271,9 @@ func TestInstallScriptSkipsNoStepOfARotation(t *testing.T) {
 }
 
 func TestInstallScriptReportsAFailedStart(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	m := newScriptMachine(t)
 	for range 2 { // the second run must not pass for an update
 		m.install("", 1, "from the journal", "member a did not start", "run this script again")
@@ -188,6 +291,9 @@ func TestInstallScriptReportsAFailedStart(t *testing.T) {
 }
 
 func TestInstallScriptDoesNotRetryAfterTheOperatorsStart(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	for _, evidence := range []string{"running", "enabled", "var/lib/kvorum/data/log"} {
 		m := newScriptMachine(t)
 		m.write("prod/a/on-start", "mkdir -p ../../var/lib/kvorum/data")
@@ -229,6 +335,9 @@ func (m scriptMachine) backUp() (restore func()) {
 }
 
 func TestInstallScriptRejectsRevokedCertificates(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	m := newScriptMachine(t)
 	m.install("--no-start", 0, "installed member a")
 	restore := m.backUp()
@@ -246,6 +355,9 @@ func TestInstallScriptRejectsRevokedCertificates(t *testing.T) {
 }
 
 func TestInstallScriptRejectsRetiredCAs(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
 	m := newScriptMachine(t)
 	m.install("--no-start", 0, "installed member a")
 	var earlierSteps []func()

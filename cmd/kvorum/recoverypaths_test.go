@@ -230,6 +230,73 @@ func TestRecoverFindsThatTheArchiveIsAhead(t *testing.T) {
 	awaitResult(t, 1, a.recoverWith("--dry-run"), "Procedure: archive-ahead")
 }
 
+func TestRecoverFindsThatTheClusterHasStartedEmpty(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	place := filepath.Join(dir, "archive")
+	a, _ := newMember(t, dir, "a", "--archive="+place)
+	a.start(t)
+	expect(t, 0, a.command("put", "lost", "value"))
+	awaitArchived(t, place, 2)
+	a.halt()
+	must(t)(nil, os.RemoveAll(filepath.Join(dir, "a")))
+	a.start(t)
+	expect(t, 1, a.command("get", "lost"), "not found")
+	expect(t, 1, a.recoverWith("--all", "--dry-run"), "Procedure: restore-backup",
+		"the archive has newer data")
+}
+
+// The dry runs use the directory of the running member, as the manual suggests.
+func TestPlanOfAnEarlierRevisionWithLogicalClusters(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	place := filepath.Join(dir, "archive")
+	a, _ := newMember(t, dir, "a", "--archive="+place)
+	a.start(t)
+	awaitArchived(t, place, 1)
+	expect(t, 0, a.command("put", "key", "before shop"))
+	awaitArchived(t, place, 2)
+	createTenant(t, a, "shop")
+	expect(t, 0, a.command("put", "key", "mistake"))
+	awaitArchived(t, place, 3)
+	plan := func(flags ...string) string {
+		args := []string{"restore", "--from=" + place, "--data-dir=" + filepath.Join(dir, "a")}
+		return expect(t, 0, append(append(args, "--dry-run"), flags...)).out
+	}
+
+	const rewinds, keeps = "time of revision 2", "the current data stays in place"
+	all := plan("--rev=2", "--all")
+	if !strings.Contains(all, rewinds) {
+		t.Errorf("the plan does not explain what --rev does to logical clusters:\n%s", all)
+	}
+	if strings.Contains(all, keeps) || !strings.Contains(all, "created after the restore point") {
+		t.Errorf("the plan keeps a logical cluster that the restore skips:\n%s", all)
+	}
+	if root := plan("--rev=2"); strings.Contains(root, rewinds) || !strings.Contains(root, keeps) {
+		t.Errorf("a restore of the root affects a logical cluster:\n%s", root)
+	}
+}
+
+func TestPlanHasTheRevisionOfEachSnapshot(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	set := filepath.Join(dir, "set")
+	a, _ := newMember(t, dir, "a")
+	a.start(t)
+	createTenant(t, a, "shop") // at revision 2
+	expect(t, 0, a.command("snapshot", "save", "--all", set))
+	expect(t, 0, []string{
+		"snapshot", "restore", set, "--data-dir=" + filepath.Join(dir, "restored"),
+		"--bump-revision=1000000000", "--rehearsal",
+	}, "1000000002 or later")
+}
+
 func TestPlanWarnsOfUnencryptedData(t *testing.T) {
 	if runInSubprocess(t) {
 		return

@@ -111,8 +111,9 @@ func TestWriteReleaseDiskIndex(t *testing.T) {
 		must(t)(c.Delete(t.Context(), "k", clientv3.WithPrefix()))
 	}
 	m.end(t, syscall.SIGTERM)
-	m.run(t, "--memory-budget=96MiB") // the index no longer fits
+	m.run(t, "--memory-budget=64MiB") // the index no longer fits
 	m.end(t, syscall.SIGTERM)
+	requireDiskIndex(t, filepath.Join(tmp, "a"))
 	saveRelease(t, "diskindex.tar.gz", tarDir(t, tmp))
 }
 

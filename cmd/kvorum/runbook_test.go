@@ -23,9 +23,12 @@ import (
 // group run in order against one cluster.
 var runbookPages = [][]string{
 	{"production-checklist", "monitoring", "maintenance", "troubleshooting", "upgrades"},
-	{"backup-and-restore"},
+	{"snapshots", "recovery/restore-snapshot", "backup-and-restore", "recovery/point-in-time"},
 	{"authentication", "logical-clusters"},
-	{"disaster-recovery"},
+	{
+		"recovery/replace-member", "recovery/replace-member-manually", "recovery/quorum-loss",
+		"recovery/corrupt-alarm",
+	},
 }
 
 // A shellBlock is a fenced sh block of a page. The words after "sh" on the opening fence, which
@@ -317,7 +320,7 @@ func testRunbook(t *testing.T, autopilot bool) {
 	var groups sync.WaitGroup
 	for _, pages := range runbookPages {
 		groups.Go(func() {
-			t.Run(pages[len(pages)-1], func(t *testing.T) {
+			t.Run(filepath.Base(pages[len(pages)-1]), func(t *testing.T) {
 				c := startExampleCluster(t, autopilot)
 				for _, page := range pages {
 					c.runPage(page)
@@ -337,7 +340,7 @@ func TestRunbookRehearsal(t *testing.T) {
 		return
 	}
 	installKvorum(t)
-	blocks := slices.DeleteFunc(readShellBlocks(t, "disaster-recovery"),
+	blocks := slices.DeleteFunc(readShellBlocks(t, "recovery/rehearsal"),
 		func(b shellBlock) bool { return !b.has("local") })
 	if len(blocks) == 0 {
 		t.Fatal("the page has no block marked local")

@@ -187,7 +187,11 @@ func (s *served) awaitUnlock() {
 func freeAddress(t *testing.T) string {
 	t.Helper()
 	for range 1000 {
-		address := fmt.Sprintf("127.0.0.1:%d", firstPort+rand.IntN(portCount))
+		port := firstPort + rand.IntN(portCount)
+		if port >= firstRecordedPort && port <= lastRecordedPort {
+			continue
+		}
+		address := fmt.Sprintf("127.0.0.1:%d", port)
 		if _, given := givenAddresses.LoadOrStore(address, true); given {
 			continue
 		}
@@ -204,6 +208,9 @@ func freeAddress(t *testing.T) string {
 // neither an outgoing connection nor a test of another package takes a port that is not bound yet.
 // A subprocess of runInSubprocess uses a part of this range.
 var firstPort, portCount = 10_000, 11_000
+
+// The logical clusters in the data of the releases need these ports.
+const firstRecordedPort, lastRecordedPort = 20381, 20385
 
 // givenAddresses records the addresses that freeAddress has returned.
 var givenAddresses sync.Map

@@ -86,3 +86,33 @@ func TestRecoverFromDataThatWasSetAside(t *testing.T) {
 	awaitResult(t, 0, a.command("get", "k"), "of the root")
 	eventually(t, shop.command("get", "k"), "of the tenant")
 }
+
+// A later member has served clients, so the old copy is not what a disaster script is looking for.
+func TestRecoverPassesOverASupersededCopy(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	data, backup := filepath.Join(dir, "a"), filepath.Join(dir, "a.db")
+	a, peer := newMember(t, dir, "a")
+	a.start(t)
+	expect(t, 0, a.command("put", "k", "january"))
+	expect(t, 0, a.command("snapshot", "save", backup))
+	a.halt()
+	expect(t, 0, []string{"set-aside", data})
+	expect(t, 0, []string{
+		"snapshot", "restore", backup, a.args[1], a.args[2], "--initial-cluster=a=" + peer,
+	})
+	a.start(t)
+	expect(t, 0, a.command("put", "k", "june"))
+	a.halt()
+	visible, err := filepath.Glob(filepath.Join(data, "[^.]*"))
+	must(t)(nil, err)
+	for _, path := range visible {
+		must(t)(nil, os.RemoveAll(path))
+	}
+	expect(t, 1, a.recoverWith("--yes"), "a later member has served clients", "--from set-aside-")
+	kept, err := filepath.Glob(filepath.Join(data, ".autopilot", "set-aside-*"))
+	must(t)(nil, err)
+	expect(t, 0, a.recoverWith("--yes", "--from", filepath.Base(kept[0])), "Recovered 1 key")
+}

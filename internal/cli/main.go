@@ -61,5 +61,5 @@ func Run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 	if typeset := suggest.Typeset(args); typeset != "" && usage.Is(err) {
 		err = usage.Errorf("%w%s", err, typeset)
 	}
-	return cmdutil.Report(errOut, cmdutil.RestrictHint(cmd, err))
+	return cmdutil.Report(errOut, restrictHint(cmd, err))
 }

@@ -49,7 +49,7 @@ Exit status: 0 on success, 1 on failure, 2 on a usage error.`,
 		},
 	}
 	root.Flags().BoolVarP(&version, "version", "v", false, "version for kvorum")
-	root.SetFlagErrorFunc(suggest.Flag)
+	root.SetFlagErrorFunc(explainFlag)
 	root.SetUsageFunc(usageOfRoot)
 	root.SetHelpCommand(newHelpCommand())
 	root.AddCommand(

@@ -51,7 +51,10 @@ func (b bypass) check(authenticated bool) error {
 
 // directAccess returns what a snapshot or maintenance through the root bypasses.
 func (in *instance) directAccess(e *Entry) bypass {
-	return bypass{certificates: len(e.ClientNames) > 0, passwords: in.AuthEnabled()}
+	return bypass{
+		certificates: len(e.ClientNames) > 0,
+		passwords:    in.server.Auth.Unconfirmed() || in.AuthEnabled(),
+	}
 }
 
 // admitsMoreThan reports whether e admits a certificate that other rejects.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/server/space"
-	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
 // What one member needs in addition to its data. By default, quotas are not reserved, because most
@@ -85,7 +85,7 @@ func checkReservations(e, next *Entry, machines []*machineStatus) error {
 		if next.uses(s.name) && s.Capacity != nil && lacks(s.Capacity.DiskBytes, more) {
 			return rejected("machine %s has %s of disk space left, but --reserve-quotas requires "+
 				"%s more for this quota: choose a lower one, or move the cluster", s.name,
-				budget.FormatSize(*s.Capacity.DiskBytes), budget.FormatSize(more))
+				terminal.Size(*s.Capacity.DiskBytes), terminal.Size(more))
 		}
 	}
 	return nil
@@ -119,7 +119,7 @@ func lacks(left *int64, amount int64) bool { return left != nil && *left < amoun
 
 // shortage returns why a member whose database has the given size does not fit, or "".
 func shortage(c *clusterspb.MachineCapacity, sizeBytes int64) string {
-	switch size := budget.FormatSize; {
+	switch size := terminal.Size; {
 	case c == nil:
 	case lacks(c.MemoryBytes, idleMemoryBytes):
 		return fmt.Sprintf("has %s of memory left, but a member requires %s",

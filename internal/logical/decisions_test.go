@@ -99,7 +99,7 @@ func TestTooManyClusters(t *testing.T) {
 	}
 }
 
-func TestR71ErasingNeedsEveryCopyToAgree(t *testing.T) {
+func TestErasingNeedsEveryCopyToAgree(t *testing.T) {
 	now := time.Now()
 	e := &Entry{ID: 1, Version: 3, Phase: deleted, KeepUntil: now, Machines: []string{"m1"}}
 	report := func(name string, version uint64, clock time.Duration) *machineStatus {
@@ -139,7 +139,7 @@ func TestR71ErasingNeedsEveryCopyToAgree(t *testing.T) {
 
 // A machine that is partitioned, or starts from an old copy of its disk, accepts writes until it
 // receives the deletion.
-func TestR70RetentionStartsWhenTheMachineStops(t *testing.T) {
+func TestRetentionStartsWhenTheMachineStops(t *testing.T) {
 	now, disk := time.Now(), files{vfs.NewMem(), "clusters"}
 	e := &Entry{
 		ID: 1, Name: "a", Machines: []string{"m1"}, Phase: deleted, Keep: time.Hour,

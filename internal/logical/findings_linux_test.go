@@ -17,6 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
@@ -26,10 +27,13 @@ import (
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/server/audit"
 	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/testutil/divergetest"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica/archive"
+	"github.com/kvorum/kvorum/replica/group"
+	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
 // The tests in this file cause the condition of each finding, see it in all views, follow its
@@ -291,6 +295,18 @@ func TestFindingsOfAnUnsavedCatalog(t *testing.T) {
 
 func TestFindingsOfALateMount(t *testing.T) {
 	f := startFleet(t, 1)
+	// A mount during a flush or a compaction stops the member with the same message, which leaves
+	// no member to report a finding. A new member does both when its feature level rises.
+	f.awaitLevel()
+	f.stop(1)
+	f.startAll()
+	f.eventually(func(context.Context) error {
+		tables, err := filepath.Glob(filepath.Join(f.dataDir(1), "state", "*", "*.sst"))
+		if err == nil && len(tables) != 1 {
+			return fmt.Errorf("the tables %v have not been merged", tables)
+		}
+		return err
+	})
 	f.awaitViews(false, false, []health.Code{health.DataLost})
 	unmount := f.hide(f.dataDir(1))
 	f.must(os.Mkdir(f.dataDir(1), 0o700))
@@ -387,6 +403,27 @@ func TestFindingsOfStoppedMachines(t *testing.T) {
 	f.shows(func() {
 		f.tenantShows(func() { f.start(2, 3) }, health.CopyMissing, health.NoLeader)
 	}, health.Unreachable, health.QuorumLost)
+}
+
+func TestFindingsOfAnUnconfirmedEntry(t *testing.T) {
+	f := startFleet(t, 2)
+	id := raftlog.Identity{
+		Cluster: send(f, clientPort, (*client.Client).MemberList, true).Header.ClusterId,
+		Member:  group.MemberID(f.nodes[1].ID()),
+	}
+	f.stopAll()
+	log, err := raftlog.Open(raftlog.Options{
+		FS: vfs.Default, Dir: datadir.LogPath(vfs.Default, f.dataDir(1)), Identity: id,
+	})
+	f.must(err)
+	last, err := log.LastIndex()
+	f.must(err)
+	term, err := log.Term(last)
+	f.must(err)
+	empty := &raftpb.Entry{Index: new(last + 1), Term: new(term)}
+	f.must(errors.Join(log.Append(raftlog.Batch{Entries: []*raftpb.Entry{empty}}), log.Close()))
+	f.start(1)
+	f.shows(func() { f.start(2) }, health.Unconfirmed)
 }
 
 func TestFindingsOfAFirewall(t *testing.T) {

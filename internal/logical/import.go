@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 	"time"
 
@@ -17,8 +18,9 @@ import (
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/diskspace"
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -115,7 +117,7 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 			c.name)
 	}
 	progress := func(done, all int64) {
-		c.show("%s of %s restored", budget.FormatSize(done), budget.FormatSize(all))
+		c.show("%s of %s restored", terminal.Size(done), terminal.Size(all))
 	}
 	job := &restore.Job{
 		Source: &restore.Archive{
@@ -178,11 +180,10 @@ func (c *creation) importSnapshot(ctx context.Context, cfg server.Config, path s
 		return invalid("the size of the snapshot or the revision bump is out of range")
 	}
 	// The upload and the imported database exist at the same time.
-	if disk, err := durable.DiskUsage(cfg.FS, c.files.dir); err == nil &&
-		uint64(req.SnapshotBytes) > disk.AvailBytes/3 {
-		return rejected("machine %s has %s of free disk space, but the import requires three "+
-			"times the size of the snapshot: use another endpoint, or free up space", c.name,
-			budget.FormatSize(int64(disk.AvailBytes)))
+	sizeBytes := 2 * min(req.SnapshotBytes, math.MaxInt64/4)
+	if err := diskspace.Check(cfg.FS, c.files.dir, sizeBytes, 0); err != nil {
+		return rejected("machine %s cannot import the snapshot: %v: use another endpoint, or "+
+			"free up disk space", c.name, err)
 	}
 	if err := c.receive(cfg.FS, path); err != nil {
 		return err
@@ -233,6 +234,7 @@ func (c *creation) receive(fs vfs.FS, path string) (err error) {
 	if err != nil {
 		return err
 	}
+	file = diskspace.NewJob(fs, c.files.dir).File(file)
 	defer func() { err = errors.Join(err, file.Close()) }()
 	for left := c.req.SnapshotBytes; left > 0; {
 		part, err := c.stream.Recv()

@@ -4,20 +4,15 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-)
 
-// panicOnViolation is set by the tests of this package.
-var panicOnViolation bool
+	"github.com/kvorum/kvorum/internal/util/assert"
+)
 
 // violated reports a bug. It fails a test at once. In production, it fails only the step of one
 // cluster, because the process has other tenants.
 func violated(e *Entry, invariant string) error {
-	err := fmt.Errorf("internal error in logical cluster %s (%x, %s, version %d): expected that "+
-		"%s; report this as a bug", e.Name, e.ID, e.Phase, e.Version, invariant)
-	if panicOnViolation {
-		panic(err)
-	}
-	return err
+	return assert.Failed("%s, in logical cluster %s (%x, %s, version %d)", invariant, e.Name, e.ID,
+		e.Phase, e.Version)
 }
 
 // successors is the life cycle in the package documentation. "" stands for no entry.

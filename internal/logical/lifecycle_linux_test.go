@@ -200,7 +200,7 @@ func TestRejectedCreationLeavesNothing(t *testing.T) {
 	}
 }
 
-func TestR70DeletedDataIsKeptAndNeverRevived(t *testing.T) {
+func TestDeletedDataIsKeptAndNeverRevived(t *testing.T) {
 	f := startFleet(t, 3)
 	req := f.request("a")
 	port := f.create(req)
@@ -240,7 +240,7 @@ func TestR70DeletedDataIsKeptAndNeverRevived(t *testing.T) {
 	f.create(req)
 }
 
-func TestR71RestoredCatalogDeletesNothing(t *testing.T) {
+func TestRestoredCatalogDeletesNothing(t *testing.T) {
 	f := startFleet(t, 3)
 	revived := f.create(f.request("revived"))
 	f.put(revived, "k", "v")
@@ -510,7 +510,7 @@ func TestOnlyCopyIsNotGivenUp(t *testing.T) {
 		})
 }
 
-func TestR72LostOrCorruptMemberIsReplaced(t *testing.T) {
+func TestLostOrCorruptMemberIsReplaced(t *testing.T) {
 	f := startFleet(t, 3)
 	a, b := f.create(f.request("a")), f.create(f.request("b"))
 	f.put(a, "k", "in a")

@@ -21,7 +21,7 @@ var withheld = strings.Fields(`
 	Autopilot AutopilotIfNew LeaderPriority Witness Version Machine Safeguards
 	PeerListeners PeerDialer MemoryForMigration Fairness
 	DecideCorrupt CreateDatabase HasQuorum Gone CheckRemoval CheckReplacement Next MemoryBudget
-	Hosted Observer Unrepairable`)
+	Hosted Observer Unrepairable RevocationLists`)
 
 // fill makes v nonzero, unless it is an interface.
 func fill(v reflect.Value) {

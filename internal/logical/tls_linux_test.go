@@ -47,7 +47,7 @@ func TestFailedRotationPreventsAStop(t *testing.T) {
 	f.awaitCanStop(3)
 }
 
-func TestR73CredentialsReachOnlyTheirCluster(t *testing.T) {
+func TestCredentialsReachOnlyTheirCluster(t *testing.T) {
 	f := newFleet(t, 2)
 	ca := certtest.NewAuthority(t, f.dir, "ca")
 	machine := ca.Issue("machine", "machine", f.subnet+"1", f.subnet+"2", "*.kv.test")

@@ -9,7 +9,7 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/raft/quorum"
 	"github.com/kvorum/kvorum/internal/server/space"
-	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -163,8 +163,8 @@ func (s *service) checkQuota(ctx context.Context, e, next *Entry) error {
 	}
 	if size := sizeOf(e, machines); size >= quota {
 		return rejected("logical cluster %s holds %s, which a quota of %s does not allow: "+
-			"delete keys and compact first", e.Name, budget.FormatSize(size),
-			budget.FormatSize(quota))
+			"delete keys and compact first", e.Name, terminal.Size(size),
+			terminal.Size(quota))
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/internal/api/console"
 	"github.com/kvorum/kvorum/internal/api/etcd"
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
@@ -26,7 +27,7 @@ import (
 
 // Version is the Kvorum version. It is independent of the etcd API version that a member reports in
 // its status.
-const Version = "0.6.0"
+const Version = "0.7.0"
 
 // Config configures a Node. Only Server.DataDir is required; the default is a single-member cluster
 // that is reachable only from this process.
@@ -83,6 +84,12 @@ type Config struct {
 	// RootPassword, if set, makes the member enable authentication before it serves clients, unless
 	// it is enabled already.
 	RootPassword string
+	// RootPasswordErr is set if the password is invalid. The member then neither bootstraps nor
+	// joins a cluster. Autopilot may still replace a member, which has no use for the password.
+	RootPasswordErr error
+
+	// Up is nil unless "kvorum up" has started the member.
+	Up console.LocalCluster
 
 	logical.Hosting
 	// ShareProcessMetrics adds the metrics of the process to those of each logical cluster.

@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/handshake"
 	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/internal/startup"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
@@ -174,6 +175,9 @@ func (n *Node) Close() error {
 	return n.closeErr
 }
 
+// Local returns the core of the member.
+func (n *Node) Local() *local.Member { return n.member.Local }
+
 // ID returns the member ID.
 func (n *Node) ID() uint64 { return uint64(n.member.Local.ID()) }
 
@@ -209,6 +213,9 @@ func (n *Node) runNode(ctx context.Context) {
 				"name", cmp.Or(n.cfg.Server.Name, server.DefaultName),
 				"member-id", n.member.Local.ID().String())
 			n.servers.logServing()
+			if n.cfg.Server.AsEtcd {
+				n.servers.logServingAsEtcd()
+			}
 			close(n.ready)
 		case period := <-n.redirected:
 			n.closePortsOnceRemoved(ctx, period)

@@ -240,7 +240,8 @@ func (c *Config) describeMachine(clients, peers *certificates) monitor.Machine {
 		},
 		ObserveTLS: func() []health.Observation {
 			now := time.Now()
-			return slices.Concat(peers.observe(now), clients.observe(now), c.revocations.observe())
+			return slices.Concat(peers.observe(now), clients.observe(now),
+				c.revocations.observe(c.Server.Archive != nil))
 		},
 		TLSSafeguards: c.revocations.safeguards,
 	}

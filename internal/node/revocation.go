@@ -1,18 +1,23 @@
 package node
 
 import (
+	"cmp"
+	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"maps"
 	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/kvorum/kvorum/internal/cluster/crlexchange"
+	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/origin"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -29,6 +34,8 @@ type revocations struct {
 	exchange *crlexchange.Exchange // nil until startExchange is called
 	// ownFiles has the member's own certificates, for each key of lists.
 	ownFiles map[string][]string
+	// exchangeTLS is Server.PeerTLS without the shared lists, or nil if that is unusable.
+	exchangeTLS func() *tls.Config
 }
 
 // loadRevocations reads --shared-crl-file, and adds its lists to the options of the ports.
@@ -81,14 +88,27 @@ func (r *revocations) reload() error {
 	}
 	if len(unsigned) == len(r.lists) {
 		return fmt.Errorf("--shared-crl-file %w: install the lists of this cluster's CAs, or "+
-			"remove the setting", unsigned[0])
+			"remove the setting; if an intermediate CA has signed them, append its certificate "+
+			"to the file", unsigned[0])
 	}
 	return nil
 }
 
 // startExchange returns once the reachable peers have sent their lists.
 func (r *revocations) startExchange(c *Config) {
+	restored := func() [][]byte {
+		lists, err := restore.Revocations(c.Server.FS, c.Server.DataDir)
+		if err != nil {
+			c.Server.Logger.Warn("failed to read the revocation lists of the restored backup; "+
+				"using those of the peers", "error", err)
+		}
+		return lists
+	}
 	if r == nil {
+		if lists, _ := restore.Revocations(c.Server.FS, c.Server.DataDir); len(lists) > 0 {
+			c.Server.Logger.Warn("ignoring the certificate revocations of the restored backup; " +
+				"set --shared-crl-file to apply them")
+		}
 		return
 	}
 	seeds := slices.Clone(c.Entry.Join.At)
@@ -97,10 +117,57 @@ func (r *revocations) startExchange(c *Config) {
 			seeds = append(seeds, c.Server.InitialCluster[name]...)
 		}
 	}
-	r.exchange = crlexchange.Start(crlexchange.Config{
-		Lists: r.lists, Seeds: seeds, Client: joiner{c}.peerClient(), Logger: c.Server.Logger,
+	client := joiner{c}.peerClient()
+	if r.exchangeTLS != nil {
+		client.TLS = r.exchangeTLS
+	}
+	cfg := crlexchange.Config{
+		Lists: r.lists, Seeds: seeds, Client: client, Restored: restored, Logger: c.Server.Logger,
 		FS: c.Server.FS, File: filepath.Join(c.Server.DataDir, fixturesDir, revocationsFile),
-	})
+	}
+	if own := r.ownFiles["peer"]; own != nil {
+		cfg.CertFile, cfg.ClientCertFile = own[0], own[1]
+	}
+	r.exchange = crlexchange.Start(cfg)
+	c.Server.RevocationLists = r.exchange.ForBackup
+}
+
+// loadExchangeTLS prepares the connections of the exchange. A pipe cannot be read again for them,
+// so that a revoked voter is then cut off in any case.
+func (r *revocations) loadExchangeTLS(peers *certificates) {
+	if r == nil || peers.readsPipe() {
+		return
+	}
+	o := peers.Options
+	o.Shared = nil
+	r.exchangeTLS, _ = o.Client() // loadTLS reports the error
+}
+
+// exchangeMember is the crlexchange.Member of a server.
+type exchangeMember struct{ *server.Server }
+
+func (m exchangeMember) Peers() (others []crlexchange.Peer, isVoter bool) {
+	for _, p := range m.Local.Members() {
+		if p.ID == m.Local.ID() {
+			isVoter = !p.IsLearner
+			continue
+		}
+		others = append(others, crlexchange.Peer{
+			Name: cmp.Or(p.Name, p.ID.String()), URLs: p.PeerURLs, IsVoter: !p.IsLearner,
+		})
+	}
+	return others, isVoter
+}
+
+func (m exchangeMember) Replicated() [][]byte { return m.Revocations() }
+
+func (m exchangeMember) Replicate(ctx context.Context, lists [][]byte) error {
+	r := &command.Revocations{Lists: lists}
+	if r.IsTooLarge() {
+		return fmt.Errorf("%w, whose limit is %s", crlexchange.ErrTooLarge,
+			budget.FormatSize(command.MaxRevocationsBytes))
+	}
+	return m.ReplicateRevocations(ctx, r)
 }
 
 // attachRevocations exchanges the lists of r, which may be nil, with the other members, and adds
@@ -111,14 +178,7 @@ func attachRevocations(
 	if r == nil {
 		return peerHandler
 	}
-	r.exchange.Attach(func() (urls []string) {
-		for _, m := range member.Local.Members() {
-			if m.ID != member.Local.ID() {
-				urls = append(urls, m.PeerURLs...)
-			}
-		}
-		return urls
-	})
+	r.exchange.Attach(exchangeMember{member})
 	exchange := origin.Guard(r.exchange)
 	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		if request.Method == http.MethodPost && request.URL.Path == crlexchange.Path {
@@ -136,20 +196,43 @@ func (r *revocations) stopExchange() {
 	}
 }
 
-// observe reports an unusable file, or a revoked certificate of the member itself. Its peers only
-// respond to that with "bad certificate".
-func (r *revocations) observe() []health.Observation {
+// observe reports the revocations that do not take full effect. hasArchive is set if the member has
+// a continuous backup.
+func (r *revocations) observe(hasArchive bool) (all []health.Observation) {
 	if r == nil {
 		return nil
 	}
+	all = r.observeFiles()
+	var flaws []string
+	for _, lists := range r.lists {
+		flaws = append(flaws, lists.Flaws()...)
+	}
+	if err := r.exchange.BackupError(); err != nil && hasArchive {
+		flaws = append(flaws, err.Error())
+	}
+	slices.Sort(flaws)
+	for _, flaw := range slices.Compact(flaws) {
+		all = append(all, health.Observation{Code: health.TLSIncomplete, Detail: flaw})
+	}
+	if names := r.exchange.Deferred(); len(names) > 0 {
+		all = append(all, health.Observation{
+			Code: health.CRLDeferred, Detail: strings.Join(names, ", "),
+		})
+	}
+	return all
+}
+
+// observeFiles reports an unusable file, or a revoked certificate of the member itself. Its peers
+// only respond to that with "bad certificate".
+func (r *revocations) observeFiles() []health.Observation {
 	if err := r.reload(); err != nil {
 		return []health.Observation{{Code: health.TLSInvalid, Detail: err.Error()}}
 	}
 	var revoked []string
 	for kind, paths := range r.ownFiles {
 		for _, path := range paths {
-			file, _ := os.ReadFile(path) // certificates.observe reports an unreadable file
-			if r.lists[kind].Revokes(file) {
+			// certificates.observe reports an unreadable file.
+			if r.lists[kind].Revokes(tlsconfig.CertificatesIn(path)) {
 				revoked = append(revoked, path)
 			}
 		}

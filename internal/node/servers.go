@@ -201,6 +201,9 @@ func webConfig(
 	if l := c.Server.Logical; l != nil {
 		page.Logical = l.Name
 	}
+	if c.Up != nil && c.Server.Logical == nil {
+		page.Up = c.Up
+	}
 	if machine != nil {
 		page.Clusters, page.Maintenance = machine.Monitor.Status, machine.Service()
 	}
@@ -246,6 +249,22 @@ func (d *servers) logServing() {
 	for _, p := range d.listeners.restPorts {
 		d.log.Info("serving client traffic", "address", p.HTTP().Addr().String(),
 			"protocols", "raftexample's HTTP")
+	}
+}
+
+// logServingAsEtcd logs the messages of a starting etcd that test harnesses wait for, such as the
+// etcd module of Testcontainers.
+func (d *servers) logServingAsEtcd() {
+	d.log.Info("grpc service status changed", "service", "", "status", "SERVING")
+	for _, p := range d.listeners.clientPorts {
+		address := p.HTTP().Addr().String()
+		if p.AcceptsPlaintext() {
+			d.log.Info("serving client traffic insecurely; this is strongly discouraged!",
+				"address", address)
+		}
+		if p.AcceptsTLS() {
+			d.log.Info("serving client traffic securely", "address", address)
+		}
 	}
 }
 

@@ -150,6 +150,9 @@ func (s *starter) execute(
 ) (member server.Config, err error) {
 	// A member with data may still be useful: it can force a new cluster or serve stale reads.
 	isNew := plan.Action == startup.Bootstrap || plan.Action == startup.Join
+	if isNew && s.RootPasswordErr != nil {
+		return member, s.RootPasswordErr
+	}
 	if isNew && s.HasPeers && s.HTTP.Embedded && len(s.PeerListeners) == 0 {
 		return member, errors.New("the configuration names other members, but they cannot reach " +
 			"this one: set Config.PeerListeners")

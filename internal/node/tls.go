@@ -38,7 +38,7 @@ type certificates struct {
 	// server is the TLS configuration of the listeners, or nil if there is no certificate.
 	server *tls.Config
 	// checkCRL is nil unless a revocation list is in use.
-	checkCRL func() error
+	checkCRL func() (damage, unusable error)
 	// expiries is nil unless a listener uses TLS.
 	expiries *tlsconfig.Expiries
 	// commonCA is set if the member trusted its own certificate at the start, as its peers then do.
@@ -79,6 +79,7 @@ func (c *Config) loadTLS(now time.Time) (clients, peers *certificates, err error
 			"fail", "error", err)
 		c.Server.PeerTLS = tlsconfig.FailingClient(peers.invalid(err))
 	}
+	c.revocations.loadExchangeTLS(peers)
 	warnOfOpenPeerPort(clients, peers, c.Server.Logger)
 	return clients, peers, nil
 }
@@ -147,7 +148,7 @@ func (t *certificates) verify(now time.Time) error {
 		return nil
 	}
 	if t.checkCRL != nil {
-		if err := t.checkCRL(); err != nil {
+		if _, err := t.checkCRL(); err != nil {
 			return fmt.Errorf("new %s connections are rejected until --%[1]s-crl-file is valid: %w",
 				t.kind, err)
 		}
@@ -195,7 +196,27 @@ func (t *certificates) observe(now time.Time) (all []health.Observation) {
 	if err := t.verify(now); err != nil {
 		all = append(all, health.Observation{Code: health.TLSInvalid, Detail: err.Error()})
 	}
+	for _, err := range t.damage() {
+		all = append(all, health.Observation{Code: health.TLSIncomplete, Detail: err.Error()})
+	}
 	return all
+}
+
+// damage describes the parts of the files that are ignored. etcd starts with such files too.
+func (t *certificates) damage() []error {
+	if t.server == nil || !t.used() {
+		return nil
+	}
+	var all []error
+	o := t.Options
+	for _, path := range []string{o.TrustedCAFile, o.CertFile, o.ClientCertFile} {
+		all = append(all, tlsconfig.CheckPEM(path))
+	}
+	if t.checkCRL != nil {
+		damage, _ := t.checkCRL() // verify reports the other result
+		all = append(all, damage)
+	}
+	return slices.DeleteFunc(all, func(err error) bool { return err == nil })
 }
 
 // dialsTLS reports whether the configuration names a peer URL with TLS.
@@ -288,6 +309,9 @@ func (t *certificates) load(c *Config, now time.Time) error {
 	if crl := t.Options.CRLFile; crl != "" && !tlsconfig.IsPipe(crl) &&
 		(t.Options.RequiresCertificates() || t.kind == "peer") { // members also verify servers
 		t.checkCRL = tlsconfig.RevocationCheck(crl)
+	}
+	for _, err := range t.damage() {
+		log.Warn("ignoring a damaged part of a "+t.kind+" TLS file", "error", err)
 	}
 	log.Info("starting with "+t.kind+" TLS", "cert", t.Options.CertFile,
 		"trusted-ca", t.Options.TrustedCAFile,

@@ -29,20 +29,21 @@ var traits = map[string]func(*Source){
 		s.setLost("no log")
 		s.lacksLogDisk = true
 	},
-	"foreign":   func(s *Source) { s.State, s.foreignLog = Unknown, true },
-	"old":       func(s *Source) { s.old, s.voter = new(oldCopy), false },
-	"replaced":  func(s *Source) { s.old.replaced = true },
-	"unrelated": func(s *Source) { s.old.unrelated = true },
-	"passed":    func(s *Source) { s.State = PassedOver },
-	"local":     func(s *Source) { s.remote = false },
-	"learner":   func(s *Source) { s.voter = false },
-	"twin":      func(s *Source) { s.ID = "1" }, // another directory of the first member
-	"noterm":    func(s *Source) { s.Term = 0 },
-	"term3":     func(s *Source) { s.Term = 3 },
-	"left":      func(s *Source) { s.history = historyOf(1) },
-	"right":     func(s *Source) { s.history = historyOf(2) },
-	"noids":     func(s *Source) { s.history = historyOf(0) }, // from before leaders drew IDs
-	"committed": func(s *Source) { s.history.Committed = group.Index(s.Index) },
+	"foreign":    func(s *Source) { s.State, s.foreignLog = Unknown, true },
+	"old":        func(s *Source) { s.old, s.voter = new(oldCopy), false },
+	"superseded": func(s *Source) { s.old.superseded = true },
+	"replaced":   func(s *Source) { s.old.replaced = true },
+	"unrelated":  func(s *Source) { s.old.unrelated = true },
+	"passed":     func(s *Source) { s.State = PassedOver },
+	"local":      func(s *Source) { s.remote = false },
+	"learner":    func(s *Source) { s.voter = false },
+	"twin":       func(s *Source) { s.ID = "1" }, // another directory of the first member
+	"noterm":     func(s *Source) { s.Term = 0 },
+	"term3":      func(s *Source) { s.Term = 3 },
+	"left":       func(s *Source) { s.history = historyOf(1) },
+	"right":      func(s *Source) { s.history = historyOf(2) },
+	"noids":      func(s *Source) { s.history = historyOf(0) }, // from before leaders drew IDs
+	"committed":  func(s *Source) { s.history.Committed = group.Index(s.Index) },
 	"forked": func(s *Source) { // by a recovery after entry 5
 		s.history.Epochs[0].Last = 5
 		s.history.Epochs = append(s.history.Epochs,
@@ -249,6 +250,32 @@ func TestDecisionOnARecovery(t *testing.T) {
 	}
 }
 
+func TestRemedyBesideAQuorumMatchesTheProcedure(t *testing.T) {
+	for _, c := range []struct {
+		survey    string
+		procedure Procedure
+		remedy    string
+	}{
+		{"running 9 quorum", NoRecovery, "needs no recovery"},
+		{"running 9 quorum, corrupt 9", ResolveCorruption, "kvorum member repair"},
+		{"running 9 quorum, alarm 9", ResolveCorruption, "kvorum hashkv"},
+		{"running 9 quorum badlog", ResolveCorruption, "kvorum snapshot save"},
+		{"running 9 quorum trailing", ArchiveAhead, "accept the loss"},
+		{"running 9 quorum trailing, alarm 9", ResolveCorruption, "kvorum hashkv"},
+		{"running 9 left, running 9 right quorum", ResolveConflict, "kvorum conflict"},
+		{"running 9 left, running 9 right quorum trailing", ResolveConflict, "kvorum conflict"},
+		{"stopped 9, running 9 quorum recovered", JoinRecovered, "--join"},
+		{"stopped 9, running 9 quorum recovered trailing", JoinRecovered, "--join"},
+	} {
+		s := surveyOf(c.survey)
+		_, err := s.Choose("")
+		if got := s.Diagnose(err); got != c.procedure || !strings.Contains(err.Error(), c.remedy) {
+			t.Errorf("%s: got %q with %q, want %q with %q", c.survey, got, err, c.procedure,
+				c.remedy)
+		}
+	}
+}
+
 // The operator has named source a for the root.
 func TestDecisionOnALogicalCluster(t *testing.T) {
 	for _, c := range []struct {
@@ -300,6 +327,7 @@ func TestDecisionOnAnOldCopy(t *testing.T) {
 		"corrupt 30 left, stopped 20 left old":     outdatedCopy,
 		"archive 30, stopped 20 old":               outdatedCopy,
 		"archive 9, stopped 20 old replaced":       replacedCopy,
+		"archive 9, stopped 20 old superseded":     supersededCopy,
 		"archive 9, stopped 20 old unrelated":      unrelatedCopy,
 		"archive 9, alarm 20 old":                  excludedCopy,
 		"archive 9, removed 20 old":                excludedCopy,

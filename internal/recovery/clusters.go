@@ -210,9 +210,12 @@ func (c Clusters) mayMoveBack(e *logical.Entry) bool {
 
 // leaveOut plans a cluster that is not restored. It continues if this machine still has its entry.
 func (c Clusters) leaveOut(e *logical.Entry, reason string) {
+	// A dry run accepts a member's current directory, which the restore of all stores requires to
+	// be set aside together with its logical clusters.
+	awaitsSetAside := c.All && c.DryRun && datadir.Started(vfs.Default, c.Member.DataDir)
 	switch kept := datadir.LastSetAside(vfs.Default, c.Member.DataDir); {
 	case !e.Active():
-	case e.IsStored(vfs.Default, c.Member.DataDir):
+	case e.IsStored(vfs.Default, c.Member.DataDir) && !awaitsSetAside:
 		c.note(e, restore.Keep, "not restored; the current data stays in place")
 	case c.mayMoveBack(e):
 		c.note(e, restore.Skip, "set aside with --all, but not restored: restore all stores, or "+

@@ -26,7 +26,7 @@ func OptionsOf(member *node.Config) (o Options, err error) {
 	cfg := &member.Server
 	o = Options{
 		Name: cfg.Name, DataDir: cfg.DataDir, Members: cfg.InitialCluster, Witness: cfg.Witness,
-		FindCluster: member.FindCluster, LogDir: cfg.LogDir,
+		FindCluster: member.FindCluster, LogDir: cfg.LogDir, configured: true,
 	}
 	if initial, err := server.RestoreTarget(*cfg); err == nil {
 		o.Founders = initial.Members

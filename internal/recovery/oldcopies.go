@@ -19,11 +19,12 @@ import (
 
 // passedOverBecause words the results of judgeOldCopy other than eligibleCopy.
 var passedOverBecause = map[standing]string{
-	replacedCopy:  "a recovery or the resolution of a conflict has replaced this copy",
-	unrelatedCopy: "this copy belongs to another cluster or to a rehearsal",
-	excludedCopy:  "this copy's member was removed, or a CORRUPT alarm names it",
-	outdatedCopy:  "another source is newer than this copy",
-	divergentCopy: "this copy is not known to have the same history as the other sources",
+	replacedCopy:   "a recovery or the resolution of a conflict has replaced this copy",
+	supersededCopy: "a later member has served clients here, and this copy lacks its writes",
+	unrelatedCopy:  "this copy belongs to another cluster or to a rehearsal",
+	excludedCopy:   "this copy's member was removed, or a CORRUPT alarm names it",
+	outdatedCopy:   "another source is newer than this copy",
+	divergentCopy:  "this copy is not known to have the same history as the other sources",
 }
 
 // needsOldCopies reports whether a recovery is possible. Reading the copies takes time.
@@ -57,6 +58,7 @@ func (s *Survey) addOldCopiesOf(e *logical.Entry) {
 		former, err = append(former, more...), errors.Join(err, dirErr, moreErr)
 		if dir != "" {
 			c.Path = dir
+			c.Superseded = false // the later member of the root may never have hosted this cluster
 			s.addOldCopy(c, e.FirstRevision)
 		}
 	}
@@ -92,7 +94,8 @@ func (s *Survey) addOldCopy(c datadir.OldCopy, firstRevision int64) {
 	s.locks = append(s.locks, alone.locks...)
 	source.Name, source.witness = c.Name, nil
 	source.old = &oldCopy{
-		replaced: c.Replaced || source.Revision < firstRevision,
+		replaced:   c.Replaced || source.Revision < firstRevision,
+		superseded: c.Superseded,
 		unrelated: alone.ClusterID != cmp.Or(s.ClusterID, alone.ClusterID) ||
 			(alone.Rehearsal && !s.Rehearsal),
 	}

@@ -71,6 +71,8 @@ func (s *Survey) conflicting(source *Source) (names []string) {
 type oldCopy struct {
 	// replaced is set if other data has been chosen over it.
 	replaced bool
+	// superseded is set if a later member has served clients in its place.
+	superseded bool
 	// unrelated is set if it has another cluster ID than the other sources, or is a rehearsal.
 	unrelated bool
 }
@@ -81,12 +83,13 @@ func (s *Source) isOldCopy() bool { return s.old != nil }
 type standing string
 
 const (
-	eligibleCopy  standing = "eligible"
-	replacedCopy  standing = "replaced"
-	unrelatedCopy standing = "unrelated"
-	excludedCopy  standing = "excluded"
-	outdatedCopy  standing = "outdated"
-	divergentCopy standing = "divergent"
+	eligibleCopy   standing = "eligible"
+	replacedCopy   standing = "replaced"
+	supersededCopy standing = "superseded"
+	unrelatedCopy  standing = "unrelated"
+	excludedCopy   standing = "excluded"
+	outdatedCopy   standing = "outdated"
+	divergentCopy  standing = "divergent"
 )
 
 // judgeOldCopy compares an old copy that has data with the sources so far, which include the copies
@@ -122,6 +125,9 @@ func (s *Survey) judgeOldCopy(kept *Source) standing {
 		return outdatedCopy
 	case slices.ContainsFunc(s.Sources, diverges):
 		return divergentCopy
+	case kept.old.superseded:
+		// That member's data is gone, but a backup that this survey does not know may have it.
+		return supersededCopy
 	}
 	return eligibleCopy
 }

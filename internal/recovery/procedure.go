@@ -9,7 +9,7 @@ import (
 // Procedure is the recovery that applies to a store.
 type Procedure string
 
-// The values of Procedure. docs/operations/disaster-recovery.md has the steps of each.
+// The values of Procedure. docs/operations/disaster-recovery.md links to the steps of each.
 const (
 	NoRecovery        Procedure = "none"
 	ReplaceMember     Procedure = "replace-member"
@@ -46,10 +46,16 @@ func ProcedureOf(err error) Procedure {
 
 // Diagnose refines the result of Choose. A cluster that has a quorum may still need an operator.
 func (s *Survey) Diagnose(chosen error) Procedure {
-	has := func(f func(*Source) bool) bool { return slices.ContainsFunc(s.Sources, f) }
-	switch p := ProcedureOf(chosen); {
-	case p != NoRecovery:
+	if p := ProcedureOf(chosen); p != NoRecovery {
 		return p
+	}
+	return s.diagnoseQuorum()
+}
+
+// diagnoseQuorum returns the procedure for a cluster that has a quorum.
+func (s *Survey) diagnoseQuorum() Procedure {
+	has := func(f func(*Source) bool) bool { return slices.ContainsFunc(s.Sources, f) }
+	switch {
 	case has(func(m *Source) bool { return len(s.conflicting(m)) > 0 }):
 		return ResolveConflict
 	case has(s.isLeftBehindBy):
@@ -60,6 +66,8 @@ func (s *Survey) Diagnose(chosen error) Procedure {
 		return ResolveCorruption
 	case has((*Source).trailsArchive):
 		return ArchiveAhead
+	case s.quorumLacksArchive:
+		return RestoreSnapshot
 	case has(func(m *Source) bool { return m.voter && m.State == Unusable && !m.lacksLogDisk }):
 		return ReplaceMember
 	case has(func(m *Source) bool { return m.voter && m.State != Running }):

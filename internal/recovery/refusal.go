@@ -30,21 +30,12 @@ func (s *Survey) result(c choice) (*Source, error) {
 // explain returns the error for a verdict that has selected no source.
 func (s *Survey) explain(c choice) error {
 	switch c.verdict {
-	case quorumIsRunning:
-		return refuse(NoRecovery, "member %s has a quorum, so the cluster needs no recovery: "+
-			"start a member that is down, or replace it with \"kvorum member replace\" if its "+
-			"data is lost", c.source.Name)
+	case quorumIsRunning, quorumBehindArchive, quorumOfAnotherRecovery:
+		// The procedure of the error is always NoRecovery: logical clusters may need a recovery.
+		return refuse(NoRecovery, "member %s has a quorum%s", c.source.Name, s.remedyBesideQuorum())
 	case quorumWithCorruptLog:
 		return refuse(NoRecovery, "member %s has a quorum, but its Raft log is corrupt: run "+
 			"\"kvorum snapshot save\" before it stops, and see \"kvorum status\"", c.source.Name)
-	case quorumBehindArchive:
-		return refuse(NoRecovery, "member %s has a quorum, but the archive has entries that the "+
-			"cluster has lost: \"kvorum status\" shows how to restore them, or to accept the loss",
-			c.source.Name)
-	case quorumOfAnotherRecovery: // not JoinRecovered: its logical clusters may need a recovery
-		return refuse(NoRecovery, "member %s has a quorum in a cluster that was recovered without "+
-			"this member: to give up this member's later writes, run \"kvorum set-aside DIR\", "+
-			"and start it with --join", c.source.Name)
 	case witnessIsFenced:
 		return SecondRecovery(errors.New(s.Witness.Problem))
 	case rehearsalOnOriginal:
@@ -85,6 +76,30 @@ func (s *Survey) explain(c choice) error {
 			"member, pass --archive, or restore a snapshot file with \"kvorum snapshot restore\"")
 	}
 	return fmt.Errorf("internal error: no remedy for %q; report this as a bug", c.verdict)
+}
+
+// remedyBesideQuorum completes "member NAME has a quorum" with the remedy for the procedure that
+// Diagnose reports.
+func (s *Survey) remedyBesideQuorum() string {
+	switch s.diagnoseQuorum() {
+	case ResolveConflict:
+		return ", but the members have conflicting histories: compare them with \"kvorum conflict\""
+	case JoinRecovered:
+		return " in a cluster that was recovered without this member: to give up this member's " +
+			"later writes, run \"kvorum set-aside DIR\", and start it with --join"
+	case ResolveCorruption:
+		return ", but a copy of the data is corrupt: \"kvorum status\" shows the remedy, such as " +
+			"\"kvorum member repair\" for a database, or \"kvorum hashkv\" for a CORRUPT alarm"
+	case ArchiveAhead:
+		return ", but the archive has entries that the cluster has lost: \"kvorum status\" shows " +
+			"how to restore them, or to accept the loss"
+	case RestoreSnapshot:
+		return ", but the archive has newer data, so the cluster may have started empty: check " +
+			"the data directories and their mounts or, if the data is lost, restore the archive; " +
+			"see docs/operations/recovery/total-loss.md"
+	}
+	return ", so the cluster needs no recovery: start a member that is down, or replace it with " +
+		"\"kvorum member replace\" if its data is lost"
 }
 
 // explainTarget returns the error for a verdict of judgeTarget, or nil for any other.

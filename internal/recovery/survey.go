@@ -143,6 +143,7 @@ type Options struct {
 	Cluster, From string
 
 	skipOldCopies bool
+	configured    bool // the options come from the member's configuration
 }
 
 // Survey is the result of Inspect.
@@ -167,6 +168,8 @@ type Survey struct {
 
 	// originalPeer is the result of findOriginalPeer.
 	originalPeer string
+	// quorumLacksArchive is set if a running quorum has not reached the archive's revision.
+	quorumLacksArchive bool
 
 	options Options
 	logical bool // the survey is of a logical cluster
@@ -206,6 +209,7 @@ func Inspect(ctx context.Context, o Options) (*Survey, error) {
 	}
 	if o.Archive != nil {
 		s.addArchive(ctx)
+		s.quorumLacksArchive = s.isAheadOfQuorum(ctx, s.Sources[len(s.Sources)-1])
 	}
 	if s.needsOldCopies() {
 		s.addOldCopies()
@@ -641,4 +645,29 @@ func (s *Survey) addArchive(ctx context.Context) {
 	} else if s.sameCluster(last.Group, source) {
 		source.Index, source.Term = cmp.Or(uint64(index), uint64(newest.Index)), uint64(term)
 	}
+}
+
+// isAheadOfQuorum reports whether the archive has a revision that a running quorum lacks. A cluster
+// that has bootstrapped again on empty disks has the same ID, but does not continue the archive, so
+// its members do not report archiveAhead.
+func (s *Survey) isAheadOfQuorum(ctx context.Context, archived *Source) bool {
+	if archived.State != Restorable {
+		return false
+	}
+	for _, m := range s.members {
+		seemsBehind := slices.ContainsFunc(s.Sources, func(source *Source) bool {
+			return source.is(m) && source.hasQuorum && source.Revision < archived.Revision
+		})
+		// A healthy cluster may have archived more writes since the member was queried. The check
+		// for a quorum is a linearizable read, after which the member has applied all of them.
+		if !seemsBehind || !hasQuorum(ctx, s.options.Peers, m) {
+			continue
+		}
+		for _, u := range m.PeerURLs {
+			if p, err := s.options.Peers.Position(ctx, bootstrap.Address{URL: u}); err == nil {
+				return p.Revision < archived.Revision
+			}
+		}
+	}
+	return false
 }

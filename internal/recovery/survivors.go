@@ -277,6 +277,10 @@ func (s *Survey) riskOfGivingUp() string {
 		return "this copy conflicts with " + strings.Join(s.conflicting(s.Sources[0]), ", ") +
 			": keep its files until you have merged the keys that you need"
 	}
-	return "this may be the newest copy, because no quorum and no source with its writes was " +
-		"found: keep its files. To inspect the archive and peers that use TLS, pass --config-file"
+	const risk = "this may be the newest copy, because no quorum and no source with its writes " +
+		"was found: keep its files"
+	if s.options.configured {
+		return risk
+	}
+	return risk + ". To inspect the archive and peers that use TLS, pass --config-file"
 }

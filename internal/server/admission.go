@@ -58,8 +58,11 @@ func (s *Server) newAdmission() *admission.Cluster {
 // newShares returns a guard whose Store is set by assemble.
 func (s *Server) newShares() *shares.Guard {
 	return shares.New(shares.Config{
-		Quota:     func() int64 { return s.Space.Quota() },
-		Autopilot: func() bool { return s.Space.Active() },
+		FS: s.cfg.FS, DataDir: s.cfg.DataDir,
+		Ready:           func() <-chan struct{} { return s.Local.Ready() },
+		Quota:           func() int64 { return s.Space.Quota() },
+		LeasedKeyMemory: func() int64 { return s.Admission.LeasedKeyMemory() },
+		Autopilot:       func() bool { return s.Space.Active() },
 		HasRetention: func() bool {
 			limits := s.Space.Limits()
 			return limits.CompactionPeriod > 0 || limits.CompactionRevisions > 0

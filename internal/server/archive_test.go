@@ -325,7 +325,7 @@ func (b *breaking) fails(name string) error {
 }
 
 func (b *breaking) GetDiskUsage(path string) (vfs.DiskUsage, error) {
-	if b.avail == 0 {
+	if b.avail == 0 || strings.HasPrefix(path, os.TempDir()) { // the archive has its own disk
 		return b.FS.GetDiskUsage(path)
 	}
 	return vfs.DiskUsage{AvailBytes: b.avail}, nil
@@ -413,7 +413,7 @@ func TestRestoreTestRunsOnceThereIsSpace(t *testing.T) {
 		t.Fatal(err)
 	}
 	fs := vfs.NewMem()
-	for i, disk := range []vfs.FS{&breaking{FS: fs, avail: 100 << 20}, fs} {
+	for i, disk := range []vfs.FS{&breaking{FS: fs, avail: 100 << 10}, fs} {
 		s, full := openArchived(t, disk, to), i == 0
 		err := s.waitTried(t.Context())
 		got := s.Archiver.Status()

@@ -55,6 +55,7 @@ func (s *Server) observers(inspector *monitor.Inspector) []func() []health.Obser
 		s.handshaker.Observe,
 		s.Integrity.Observe,
 		s.observeProcess,
+		s.observeUnconfirmed,
 		s.observeIgnoredPeers,
 		s.Auth.Audit.Observe,
 		func() []health.Observation { return s.Autopilot.Observe(s.Local.Leadership().Leader) },
@@ -75,6 +76,7 @@ func (s *Server) registerPeerServices(r grpc.ServiceRegistrar) {
 	s.Snapshots.Register(mux)
 	s.Monitor.Register(mux)
 	s.Reports.Register(mux)
+	s.Reports.ServeReport(tokenReport, s.reportToken)
 	peerrpc.Handle(mux, peerrpc.MemberService, preference.Method, s.preference.HandleOffer)
 	mux.Register(r)
 	s.Monitor.Meter.Network.Register(r)

@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/cluster/membership"
+	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/migration/preflight"
 	"github.com/kvorum/kvorum/internal/raft/sizing"
@@ -193,8 +194,8 @@ const (
 	DefaultPeerURL         = "http://localhost:2380"
 	DefaultTickInterval    = 100 * time.Millisecond
 	DefaultElectionTicks   = 10
-	DefaultMaxRequestBytes = 1536 << 10
-	DefaultMaxTxnOps       = 128
+	DefaultMaxRequestBytes = command.DefaultMaxRequestBytes
+	DefaultMaxTxnOps       = command.DefaultMaxTxnOps
 	// DefaultWatchProgressInterval is etcd's default. MinWatchProgressInterval is the minimum.
 	DefaultWatchProgressInterval = 10 * time.Minute
 	MinWatchProgressInterval     = 100 * time.Millisecond

@@ -31,10 +31,10 @@ func (p fakePeers) Invoke(
 	return p.answer(method, reply)
 }
 
-// TestR30ADivergedMemberIsFound checks that a mismatch between two members raises a cluster-wide
+// TestDivergedMemberIsFound checks that a mismatch between two members raises a cluster-wide
 // alarm, because neither has a majority. A peer that is unreachable or at a different index raises
 // none.
-func TestR30ADivergedMemberIsFound(t *testing.T) {
+func TestDivergedMemberIsFound(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		answer  func(s *Server) func(string, any) error

@@ -96,7 +96,7 @@ func TestCutoverResolvesRequestsInFlight(t *testing.T) {
 			t.Error("a request that was canceled during the cutover is not reported as unsent")
 		}
 		for _, r := range requests {
-			if _, err := r.Finish(nil); !errors.Is(err, request.ErrSlow) {
+			if _, err := finishNow(r, nil); !errors.Is(err, errUnfinished) {
 				t.Errorf("before the replica has opened: %v", err)
 			}
 		}

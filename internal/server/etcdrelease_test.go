@@ -12,9 +12,12 @@ import (
 	"go.etcd.io/etcd/api/v3/membershippb"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/replica/archive"
 )
 
 // openMigrated migrates the data of a real etcd member, enables authentication, and waits until the
@@ -43,6 +46,13 @@ func openMigrated(t *testing.T, release, flag string) *Server {
 			t.Fatal("the migration does not complete")
 		}
 	}
+	requireCredentials(t, s)
+	return s
+}
+
+func requireCredentials(t *testing.T, s *Server) {
+	t.Helper()
+	ctx := auth.Internal(t.Context())
 	// The data may already have this user.
 	_, _ = s.Accounts.UserAdd(ctx, &pb.AuthUserAddRequest{Name: auth.Root, Password: "p"})
 	_, err1 := s.Accounts.UserGrantRole(ctx,
@@ -51,7 +61,6 @@ func openMigrated(t *testing.T, release, flag string) *Server {
 	if err := errors.Join(err1, err2); err != nil {
 		t.Fatal(err)
 	}
-	return s
 }
 
 func TestMigrationKeepsEtcdsRelease(t *testing.T) {
@@ -163,4 +172,165 @@ func TestOperatorEndsThePinnedRelease(t *testing.T) {
 			t.Errorf("%+v: got %s and %+v", c, s.Local.ClusterVersion(), s.Auth.Unguarded())
 		}
 	}
+}
+
+// openServing opens a member, and waits until it is ready.
+func openServing(t *testing.T, cfg Config) *Server {
+	t.Helper()
+	s, err := Open(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close() })
+	<-s.Ready()
+	return s
+}
+
+// checkAdopted checks the cluster version of a new or restored cluster with authentication, and
+// that it serves at most reads and renewals without credentials.
+func checkAdopted(t *testing.T, s *Server, version string, lenient bool) {
+	t.Helper()
+	ctx := t.Context()
+	if s.upgrade.RaiseClusterVersion(ctx); s.Local.ClusterVersion() != version {
+		t.Errorf("got the cluster version %s, want %s", s.Local.ClusterVersion(), version)
+	}
+	for i, err := range []error{
+		errorOf(s.Cluster.MemberList(ctx, &pb.MemberListRequest{})),
+		errorOf(s.Leases.LeaseKeepAlive(ctx, &pb.LeaseKeepAliveRequest{ID: 900})),
+	} {
+		if lenient && err != nil || !lenient && !errors.Is(err, auth.ErrUserEmpty) {
+			t.Errorf("request %d: got %v, want it served: %t", i, err, lenient)
+		}
+	}
+	for i, err := range []error{
+		errorOf(s.Leases.LeaseLeases(ctx, &pb.LeaseLeasesRequest{})),
+		errorOf(s.Leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 600})),
+		errorOf(s.Leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 900})),
+		errorOf(s.Maintenance.Alarm(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE})),
+		errorOf(s.Keys.Compact(ctx, &pb.CompactionRequest{Revision: s.store.Revision()})),
+		errorOf(s.Cluster.MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: uint64(s.Local.ID())})),
+	} {
+		if !errors.Is(err, auth.ErrUserEmpty) {
+			t.Errorf("disruptive request %d: got %v, want it rejected", i, err)
+		}
+	}
+}
+
+func TestNewClusterChoosesEtcdsRelease(t *testing.T) {
+	for _, c := range []struct {
+		flag, version string
+		lenient       bool
+	}{
+		{"3.5.21", "3.5.0", true}, {"v3.6.0", "3.6.0", true}, {"3.5.28", "3.5.0", false},
+		{"3.7.1", "3.7.0", false}, {"3.5", "3.7.0", false}, {"", "3.7.0", false},
+	} {
+		t.Run(c.flag, func(t *testing.T) {
+			t.Parallel()
+			cfg := migrationConfig(vfs.NewMem())
+			cfg.EtcdVersion, cfg.Tuning.BcryptCost = c.flag, 4
+			s := openServing(t, cfg)
+			requireCredentials(t, s)
+			checkAdopted(t, s, c.version, c.lenient)
+			if err := s.Close(); err != nil {
+				t.Fatal(err)
+			}
+			cfg.EtcdVersion = "" // the choice is replicated
+			checkAdopted(t, openServing(t, cfg), c.version, c.lenient)
+		})
+	}
+}
+
+func TestExistingClusterIgnoresEtcdVersion(t *testing.T) {
+	cfg := migrationConfig(vfs.NewMem())
+	cfg.Tuning.BcryptCost = 4
+	s := openServing(t, cfg)
+	requireCredentials(t, s)
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	cfg.EtcdVersion = "3.5.21"
+	checkAdopted(t, openServing(t, cfg), "3.7.0", false)
+}
+
+func TestSnapshotCarriesEtcdsRelease(t *testing.T) {
+	for name, strict := range map[string]bool{"lenient": false, "strict": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			source := openMigrated(t, "3.5.21", "3.5.21")
+			source.cfg.StrictAuth = strict
+			source.Snapshots.EtcdRelease = source.newMigrator(datadir.Etcd{}).SnapshotRelease
+			cfg := restoreSnapshotOf(t, source)
+			if strict {
+				cfg.EtcdVersion = "3.5.21" // left over from the migration
+			}
+			checkAdopted(t, openServing(t, cfg), "3.5.0", !strict)
+		})
+	}
+}
+
+func TestArchiveCarriesEtcdsRelease(t *testing.T) {
+	to, err := archive.OpenDirectory(t.TempDir(), false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg := migrationConfig(vfs.NewMem())
+	cfg.Tuning.BcryptCost = 4
+	cfg.EtcdVersion = "3.5.21"
+	cfg.Archive = &archive.Config{Store: to, Interval: time.Millisecond}
+	source := openServing(t, cfg)
+	requireCredentials(t, source)
+	if err := source.Archiver.Wait(t.Context(), source.Local.Engine.Status().Applied); err != nil {
+		t.Fatal(err)
+	}
+	cfg = migrationConfig(vfs.NewMem())
+	if _, err := restoreArchive(t.Context(), cfg, to, archive.Point{}, true); err != nil {
+		t.Fatal(err)
+	}
+	checkAdopted(t, openServing(t, cfg), "3.5.0", true)
+}
+
+// TestLogicalClusterDropsAnImportedRelease covers a tenant, which cannot set --strict-auth.
+func TestLogicalClusterDropsAnImportedRelease(t *testing.T) {
+	cfg := migrationConfig(vfs.NewMem())
+	cfg.EtcdVersion = "3.5.21"
+	s := openServing(t, cfg)
+	pinned, _ := s.store.ClusterVersion()
+	for _, logical := range []*Logical{nil, {Name: "tenant"}} {
+		other := &Server{cfg: cfg, store: s.store}
+		other.Local, other.Leases, other.Cluster = s.Local, s.Leases, s.Cluster
+		other.cfg.Logical = logical
+		m := other.newMigrator(datadir.Etcd{})
+		if want := logical == nil; m.Keeps(pinned) != want || m.Unguarded().Basic != want {
+			t.Errorf("%+v: keeps the version: %t, %+v", logical, m.Keeps(pinned), m.Unguarded())
+		}
+	}
+}
+
+// restoreSnapshotOf returns the configuration of a restored member.
+func restoreSnapshotOf(t *testing.T, source *Server) Config {
+	var file []byte
+	save := func(r *pb.SnapshotResponse) error {
+		file = append(file, r.Blob...)
+		return nil
+	}
+	if err := source.Snapshots.Snapshot(auth.Internal(t.Context()), save); err != nil {
+		t.Fatal(err)
+	}
+	cfg := migrationConfig(vfs.NewMem())
+	writeFile(t, cfg.FS, "backup", string(file))
+	job := &restore.Job{Source: &etcdmigrate.SnapshotFile{FS: cfg.FS, Path: "backup"}}
+	if _, err := runRestore(t.Context(), cfg, job); err != nil {
+		t.Fatal(err)
+	}
+	return cfg
+}
+
+func TestLeftoverEtcdVersionOpensNoRestoredCluster(t *testing.T) {
+	cfg := migrationConfig(vfs.NewMem())
+	cfg.Tuning.BcryptCost = 4
+	source := openServing(t, cfg)
+	requireCredentials(t, source)
+	cfg = restoreSnapshotOf(t, source)
+	cfg.EtcdVersion = "3.5.21"
+	checkAdopted(t, openServing(t, cfg), "3.7.0", false)
 }

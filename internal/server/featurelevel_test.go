@@ -49,7 +49,8 @@ func TestFeatureLevelWaitsForAllMembers(t *testing.T) {
 		{"hold after the rise", &memberspb.Features{Supported: 1, Hold: true}, true, 1},
 		{"peer at level 2", &memberspb.Features{Supported: 2}, false, 2},
 		{"peer at level 3", &memberspb.Features{Supported: 3}, false, 3},
-		{"newer peer", &memberspb.Features{Supported: 7}, false, 4},
+		{"peer at level 4", &memberspb.Features{Supported: 4}, false, 4},
+		{"newer peer", &memberspb.Features{Supported: 7}, false, 5},
 	} {
 		s.Local.Peers, s.upgrade.HoldUpgrade = peerWithFeatures(step.peer), step.hold
 		s.upgrade.RaiseFeatureLevel(t.Context())

@@ -37,6 +37,8 @@ type Hooks struct {
 	PeerTLS func() *tls.Config
 	// TrackPeerTLS, if set, is transport.Config.WrapTLS for all long-lived connections to peers.
 	TrackPeerTLS func(net.Conn, tls.ConnectionState) net.Conn
+	// RevocationLists, if set, returns the certificate revocation lists for a snapshot, in DER.
+	RevocationLists func() [][]byte
 	// Next, if set, checks and returns the configuration with which the member would restart.
 	Next func() (Config, error)
 

@@ -162,9 +162,13 @@ func (*fakeMember) Etcd() engine.Etcd                 { return nil }
 func (*fakeMember) AwaitCutover(context.Context) bool { return true }
 
 func (m *fakeMember) Ready() <-chan struct{} { return nil }
-func (m *fakeMember) Done() <-chan struct{}  { return m.done }
-func (m *fakeMember) Err() error             { return nil }
-func (m *fakeMember) Close() error           { return nil }
+
+func (m *fakeMember) Replayed() <-chan struct{} { return nil }
+
+func (m *fakeMember) VisitUnconfirmed(func(*raftpb.Entry)) error { return nil }
+func (m *fakeMember) Done() <-chan struct{}                      { return m.done }
+func (m *fakeMember) Err() error                                 { return nil }
+func (m *fakeMember) Close() error                               { return nil }
 
 // newTestServer returns a Server with a fakeMember and two members in its table.
 func newTestServer(t *testing.T) (*Server, *fakeMember) {

@@ -237,10 +237,10 @@ func keysOf(t *testing.T, responses []*watch.Response, from int64) int {
 	return n
 }
 
-// TestR16WatchersAcrossASnapshot partitions one of three members until it needs a snapshot, and
+// TestWatchersAcrossASnapshot partitions one of three members until it needs a snapshot, and
 // repeatedly breaks the connection during the transfer. Afterward the member must serve, and its
 // watchers must continue with no missing or duplicate events.
-func TestR16WatchersAcrossASnapshot(t *testing.T) {
+func TestWatchersAcrossASnapshot(t *testing.T) {
 	c := startTrio(t)
 	last := c.servers[2]
 	for i := range 10 {
@@ -304,9 +304,9 @@ func TestR16WatchersAcrossASnapshot(t *testing.T) {
 	}
 }
 
-// TestR17WatcherCompactedBySnapshot checks that a watcher whose next revision is compacted in the
+// TestWatcherCompactedBySnapshot checks that a watcher whose next revision is compacted in the
 // received snapshot is canceled with the compact revision instead of skipping events.
-func TestR17WatcherCompactedBySnapshot(t *testing.T) {
+func TestWatcherCompactedBySnapshot(t *testing.T) {
 	c := startTrio(t)
 	last := c.servers[2]
 	c.put(t, "k/", "first")

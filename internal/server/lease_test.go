@@ -174,9 +174,9 @@ func TestLeaseExpiresOnTimeWithItsKeys(t *testing.T) {
 	})
 }
 
-// TestR19ExpiryCarriesTheTerm checks that expiry proposals include the term, so that a deposed
+// TestExpiryCarriesTheTerm checks that expiry proposals include the term, so that a deposed
 // leader's are rejected.
-func TestR19ExpiryCarriesTheTerm(t *testing.T) {
+func TestExpiryCarriesTheTerm(t *testing.T) {
 	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
 		s.mustGrant(t, 1, 10)
 		time.Sleep(10 * time.Second)
@@ -190,9 +190,9 @@ func TestR19ExpiryCarriesTheTerm(t *testing.T) {
 	})
 }
 
-// TestR20KeepAliveIsConfirmedByAQuorum checks that a renewal is acknowledged only if a quorum then
+// TestKeepAliveIsConfirmedByAQuorum checks that a renewal is acknowledged only if a quorum then
 // confirms this member's leadership.
-func TestR20KeepAliveIsConfirmedByAQuorum(t *testing.T) {
+func TestKeepAliveIsConfirmedByAQuorum(t *testing.T) {
 	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
 		s.mustGrant(t, 1, 10)
 		m.answerReads(func() error { return replica.ErrTimedOut })
@@ -214,9 +214,9 @@ func TestR20KeepAliveIsConfirmedByAQuorum(t *testing.T) {
 	})
 }
 
-// TestR20SlowQuorumRenewsNothing checks that a keep-alive waits for the revocation if the lease
+// TestSlowQuorumRenewsNothing checks that a keep-alive waits for the revocation if the lease
 // expires before the quorum responds.
-func TestR20SlowQuorumRenewsNothing(t *testing.T) {
+func TestSlowQuorumRenewsNothing(t *testing.T) {
 	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
 		s.mustGrant(t, 1, 3)
 		m.answerReads(func() error {
@@ -232,9 +232,9 @@ func TestR20SlowQuorumRenewsNothing(t *testing.T) {
 	})
 }
 
-// TestR20BadLeasesAreNotProposed checks that IDs and TTLs are validated, generated or raised before
+// TestBadLeasesAreNotProposed checks that IDs and TTLs are validated, generated or raised before
 // the proposal.
-func TestR20BadLeasesAreNotProposed(t *testing.T) {
+func TestBadLeasesAreNotProposed(t *testing.T) {
 	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
 		_, err := s.Leases.LeaseGrant(t.Context(),
 			&pb.LeaseGrantRequest{ID: 1, TTL: lease.MaxTTL + 1})
@@ -256,9 +256,9 @@ func TestR20BadLeasesAreNotProposed(t *testing.T) {
 	})
 }
 
-// TestR20CheckpointsGoThroughTheLog checks that checkpoints are replicated, and that a keep-alive
+// TestCheckpointsGoThroughTheLog checks that checkpoints are replicated, and that a keep-alive
 // clears them before it is acknowledged.
-func TestR20CheckpointsGoThroughTheLog(t *testing.T) {
+func TestCheckpointsGoThroughTheLog(t *testing.T) {
 	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
 		s.mustGrant(t, 1, 3600)
 		time.Sleep(lease.CheckpointInterval)

@@ -147,9 +147,9 @@ func TestAlarmsAreListedByKind(t *testing.T) {
 	}
 }
 
-// TestR30ACorruptMemberDoesNotServe checks that a CORRUPT alarm blocks all writes, and blocks reads
+// TestCorruptMemberDoesNotServe checks that a CORRUPT alarm blocks all writes, and blocks reads
 // only on the affected member.
-func TestR30ACorruptMemberDoesNotServe(t *testing.T) {
+func TestCorruptMemberDoesNotServe(t *testing.T) {
 	s, _ := newTestServer(t)
 	ctx := t.Context()
 	s.mustPut(t, "k", "v")

@@ -243,9 +243,9 @@ func (l *live) join(
 	return l.open(cfg)
 }
 
-// TestR25ReplaceOverServers grows a cluster from one member to two and replaces the second in one
+// TestReplaceOverServers grows a cluster from one member to two and replaces the second in one
 // step. The replaced member must stop with ErrRemoved and refuse to restart.
-func TestR25ReplaceOverServers(t *testing.T) {
+func TestReplaceOverServers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	l := &live{t: t}

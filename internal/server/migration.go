@@ -22,8 +22,13 @@ import (
 
 func (s *Server) newMigrator(from datadir.Etcd) *migrator.Migrator {
 	c := &s.cfg
+	compatibility := c.Compatibility
+	if c.Logical != nil {
+		// A tenant has no flags with which to end the rules that an imported snapshot carries.
+		compatibility.RaiseClusterVersion = true
+	}
 	return migrator.New(migrator.Config{
-		FS: c.FS, DataDir: c.DataDir, Compatibility: c.Compatibility, HoldUpgrade: c.HoldUpgrade,
+		FS: c.FS, DataDir: c.DataDir, Compatibility: compatibility, HoldUpgrade: c.HoldUpgrade,
 		InitialCorruptCheck: c.Tuning.InitialCorruptCheck, ElectionTimeout: c.electionTimeout(),
 		Logger: c.Logger, PollInterval: upgrade.Interval, Hashed: s.Local.Observer.Hashed,
 		Dir: s.dir, From: from, Store: s.store, Lessor: s.Leases.Lessor,

@@ -23,9 +23,9 @@ var corruptions = map[string]func(b []byte, used int) []byte{
 	"cut":            func(b []byte, used int) []byte { return b[:used/2] },
 }
 
-// TestR9CorruptionOnAMinority crashes one of three members and corrupts each kind of its files. It
+// TestCorruptionOnAMinority crashes one of three members and corrupts each kind of its files. It
 // must restart with all acknowledged writes or stop, and the others must keep serving.
-func TestR9CorruptionOnAMinority(t *testing.T) {
+func TestCorruptionOnAMinority(t *testing.T) {
 	testrun.RequireE2E(t)
 	t.Parallel()
 	if testing.Short() {

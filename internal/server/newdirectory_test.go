@@ -7,9 +7,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// TestR4NewDirectoriesAreDurable simulates a power loss after a member's first write, for several
+// TestNewDirectoriesAreDurable simulates a power loss after a member's first write, for several
 // forms of data directory path.
-func TestR4NewDirectoriesAreDurable(t *testing.T) {
+func TestNewDirectoriesAreDurable(t *testing.T) {
 	t.Parallel()
 	for _, dir := range []string{"data", "data/", "/var/lib/kvorum/one"} {
 		fs := vfs.NewCrashableMem()

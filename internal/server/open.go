@@ -20,8 +20,9 @@ import (
 var ErrTooOld = errors.New("this binary is older than the cluster version")
 
 // Open starts a member in cfg.DataDir. It resumes from existing data, or bootstraps a new cluster
-// in an empty directory. It returns as soon as the member accepts requests; they block until a
-// leader is known. The server takes ownership of the listeners in cfg even if Open fails.
+// in an empty directory. It returns once the member has replayed its Raft log. Requests that need a
+// leader block until one is known. The server takes ownership of the listeners in cfg even if Open
+// fails.
 func Open(cfg Config) (*Server, error) {
 	s := newServer(cfg)
 	if err := s.open(); err != nil {
@@ -35,6 +36,7 @@ func Open(cfg Config) (*Server, error) {
 		close(s.ended)
 		return nil, err
 	}
+	s.awaitReplay()
 	s.start()
 	return s, nil
 }

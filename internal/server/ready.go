@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/engine"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
@@ -48,14 +49,26 @@ func (s *Server) runPublish(ctx context.Context, etcd engine.Etcd, stored group.
 	s.Witness.Settle(ctx)
 	s.Local.Setup.Open()
 	s.warnOfUnknownLimitedUsers()
-	s.migrator.LogAuthRules()
+	s.migrator.LogEtcdRelease()
 	s.Auth.ExpireReplayedTokens(uint64(stored), s.Local.RequestTimeout())
+	s.markOldCopiesSuperseded()
 	s.Local.MarkReady()
 	// After the cutover from etcd, publish again, now with the disk ID.
 	if etcd != nil && !(s.Local.AwaitCutover(ctx) && s.publish(ctx)) {
 		return
 	}
 	s.upgrade.RaiseFeatureLevel(ctx)
+}
+
+// markOldCopiesSuperseded keeps "kvorum recover" from selecting the data that this member replaces.
+func (s *Server) markOldCopiesSuperseded() {
+	if s.cfg.Logical != nil {
+		return
+	}
+	if err := datadir.MarkSuperseded(s.cfg.FS, s.cfg.DataDir); err != nil {
+		s.cfg.Logger.Warn("failed to record that the old copies in the data directory are "+
+			"superseded", "error", err)
+	}
 }
 
 // publish publishes this member's name and client URLs, retrying until it succeeds. It returns

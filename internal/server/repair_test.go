@@ -28,7 +28,7 @@ import (
 )
 
 var corruptionTrials = flag.Uint64("corruption-trials", testrun.Size[uint64](4, 50),
-	"number of seeds for TestR80CorruptionTrials")
+	"number of seeds for TestCorruptionTrials")
 
 // trial is a cluster of three members on simulated disks, and one client with a model of the keys.
 type trial struct {
@@ -209,9 +209,9 @@ func (c *trial) checkAll() {
 	}
 }
 
-// TestR80CorruptionTrials corrupts the databases of one or two members, which are running or
+// TestCorruptionTrials corrupts the databases of one or two members, which are running or
 // stopped. The seed determines the faults and the requests, but not their timing.
-func TestR80CorruptionTrials(t *testing.T) {
+func TestCorruptionTrials(t *testing.T) {
 	t.Parallel()
 	// Parallel subtests would keep their simulated disks in memory until all have ended.
 	var next atomic.Uint64
@@ -255,9 +255,9 @@ func runTrial(t *testing.T, seed uint64) {
 	}
 }
 
-// TestR80TwoMembersVoteWithoutDatabases runs without autopilot. One database fails while its member
+// TestTwoMembersVoteWithoutDatabases runs without autopilot. One database fails while its member
 // runs, and the other one cannot be opened.
-func TestR80TwoMembersVoteWithoutDatabases(t *testing.T) {
+func TestTwoMembersVoteWithoutDatabases(t *testing.T) {
 	t.Parallel()
 	c := startTrial(t, 1, func(*Config) {})
 	intact, running := c.members[0], c.members[1]
@@ -283,7 +283,7 @@ func TestR80TwoMembersVoteWithoutDatabases(t *testing.T) {
 		return intact.Local.Engine.Leadership().Leader == intact.Local.ID()
 	})
 	// A leader sends its entries before it has synced them. If it stopped now, the others could
-	// have longer logs and refuse their votes; see TestR80RepairWithoutLeader.
+	// have longer logs and refuse their votes; see TestRepairWithoutLeader.
 	waitFor(t, "a write", func() bool { return c.write(intact, 1) == nil })
 
 	mustSucceed(t)(nil, intact.Close()) // only the votes of the other two can elect it again

@@ -25,9 +25,9 @@ func (c *trial) suspend(members ...int) {
 	}
 }
 
-// TestR80LastDatabaseLags runs without autopilot. The only member with a database lacks an
+// TestLastDatabaseLags runs without autopilot. The only member with a database lacks an
 // entry at first. A scrub has also found corruption outside its data.
-func TestR80LastDatabaseLags(t *testing.T) {
+func TestLastDatabaseLags(t *testing.T) {
 	t.Parallel()
 	c := startTrial(t, 1, func(cfg *Config) { cfg.ElectionTicks = 5 })
 	mustSucceed(t)(nil, c.members[0].Close())
@@ -45,9 +45,9 @@ func TestR80LastDatabaseLags(t *testing.T) {
 	})
 }
 
-// TestR80RepairWithoutLeader runs without autopilot. The only member with a database never
+// TestRepairWithoutLeader runs without autopilot. The only member with a database never
 // campaigns, so there is no leader until another has repaired itself.
-func TestR80RepairWithoutLeader(t *testing.T) {
+func TestRepairWithoutLeader(t *testing.T) {
 	t.Parallel()
 	c := startTrial(t, 1, func(cfg *Config) { cfg.ElectionTicks = 5 })
 	mustSucceed(t)(nil, c.members[1].Close())
@@ -60,9 +60,9 @@ func TestR80RepairWithoutLeader(t *testing.T) {
 	waitFor(t, "a repair", func() bool { return c.members[1].store.Failure() == nil })
 }
 
-// TestR80FullBacklogStartsRepair runs without autopilot. The leader keeps its role, but could not
+// TestFullBacklogStartsRepair runs without autopilot. The leader keeps its role, but could not
 // commit without a repair.
-func TestR80FullBacklogStartsRepair(t *testing.T) {
+func TestFullBacklogStartsRepair(t *testing.T) {
 	t.Parallel()
 	c := startTrial(t, 1, func(cfg *Config) { cfg.Limits.LogCatchUpBytes = 64 << 10 })
 	c.suspend(1, 2)

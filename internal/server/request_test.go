@@ -19,8 +19,8 @@ import (
 	"github.com/kvorum/kvorum/replica"
 )
 
-// TestBegin checks the responses of concurrent pending requests, and that blocking ones return
-// ErrSlow.
+// TestBegin checks the responses of concurrent pending requests, and that blocking ones need
+// Resume.
 func TestBegin(t *testing.T) {
 	s, err := Open(Config{
 		DataDir: "data", FS: vfs.NewMem(), Limits: smallLog,
@@ -49,7 +49,7 @@ func TestBegin(t *testing.T) {
 	}
 	finish := func(b request.Pending) (proto.Message, error) {
 		<-b.Done()
-		return b.Finish(nil)
+		return finishNow(b, nil)
 	}
 	for i, want := range []func(proto.Message) bool{
 		func(m proto.Message) bool { return m.(*pb.PutResponse).PrevKv == nil },
@@ -72,7 +72,7 @@ func TestBegin(t *testing.T) {
 	keepAlive := func(id int64) (proto.Message, error) {
 		for {
 			kept, err := finish(begin(s, &pb.LeaseKeepAliveRequest{ID: id}))
-			if !errors.Is(err, request.ErrSlow) {
+			if !errors.Is(err, errUnfinished) {
 				return kept, err
 			}
 		}
@@ -120,7 +120,7 @@ func TestBegin(t *testing.T) {
 		},
 	} {
 		slow := begin(s, c.req)
-		if resp, err := finish(slow); !errors.Is(err, request.ErrSlow) {
+		if resp, err := finish(slow); !errors.Is(err, errUnfinished) {
 			t.Errorf("%s: %v, %v", name, resp, err)
 		}
 		if resp, err := s.Requests.Wait(t.Context(), slow); err != nil || !c.want(resp) {
@@ -153,7 +153,8 @@ func TestBegin(t *testing.T) {
 		t.Error("Begin accepted a watch")
 	}
 	reading := begin(s, &pb.RangeRequest{Key: k})
-	if _, err := reading.Finish(context.Canceled); err != nil && !errors.Is(err, context.Canceled) {
+	if _, err := finishNow(reading, context.Canceled); err != nil &&
+		!errors.Is(err, context.Canceled) {
 		t.Errorf("abandoned read: %v", err)
 	}
 	if err := s.Close(); err != nil {
@@ -210,7 +211,7 @@ func TestBeginWithUsers(t *testing.T) {
 	} {
 		b := s.Requests.Begin(alice, req, nil)
 		<-b.Done()
-		if _, err := b.Finish(nil); err != nil {
+		if _, err := finishNow(b, nil); err != nil {
 			t.Errorf("%T: %v", req, err)
 		}
 	}
@@ -230,7 +231,7 @@ func TestBeginWithUsers(t *testing.T) {
 	} {
 		m.proposed, m.reads = 0, 0
 		b := s.Requests.Begin(c.who, &pb.PutRequest{Key: []byte(c.key)}, nil)
-		if _, err := b.Finish(nil); !errors.Is(err, request.ErrSlow) || m.reads != 0 {
+		if _, err := finishNow(b, nil); !errors.Is(err, errUnfinished) || m.reads != 0 {
 			t.Errorf("%s: %v after %d reads", name, err, m.reads)
 		}
 		if _, err := s.Requests.Wait(t.Context(), b); !errors.Is(err, c.want) ||
@@ -246,9 +247,9 @@ func TestBeginWithUsers(t *testing.T) {
 	}
 }
 
-// TestR26UsersChangeUnderAWrite changes users between a write's authorization and its apply. The
+// TestUsersChangeUnderAWrite changes users between a write's authorization and its apply. The
 // write must be retried transparently if it is still permitted, and rejected otherwise.
-func TestR26UsersChangeUnderAWrite(t *testing.T) {
+func TestUsersChangeUnderAWrite(t *testing.T) {
 	for name, c := range map[string]struct {
 		change *pb.InternalRaftRequest
 		want   error
@@ -272,7 +273,7 @@ func TestR26UsersChangeUnderAWrite(t *testing.T) {
 		}
 		b := s.Requests.Begin(alice, &pb.PutRequest{Key: []byte("k")}, nil)
 		<-b.Done()
-		if _, err := b.Finish(nil); !errors.Is(err, request.ErrSlow) || s.store.Keys() != 0 {
+		if _, err := finishNow(b, nil); !errors.Is(err, errUnfinished) || s.store.Keys() != 0 {
 			t.Errorf("%s: %v, and there are %d keys", name, err, s.store.Keys())
 		}
 		if _, err := s.Requests.Wait(t.Context(), b); !errors.Is(err, c.want) {
@@ -297,7 +298,7 @@ func TestAbandonWrite(t *testing.T) {
 	defer s.Close()
 	<-s.Ready()
 	begun := begin(s, &pb.PutRequest{Key: []byte("k"), Value: []byte("v")})
-	if _, err := begun.Finish(context.DeadlineExceeded); err != nil &&
+	if _, err := finishNow(begun, context.DeadlineExceeded); err != nil &&
 		!errors.Is(err, replica.ErrUnknown) && !errors.Is(err, replica.ErrNotSent) {
 		t.Errorf("abandoned write: %v", err)
 	}
@@ -321,4 +322,16 @@ func TestRequestsFitMessages(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "at most 134152192") {
 		t.Errorf("got %v", err)
 	}
+}
+
+// errUnfinished stands for request.NeedsResume among the expected errors.
+var errUnfinished = errors.New("the request needs Resume")
+
+// finishNow calls Finish, and returns errUnfinished if the request has no result yet.
+func finishNow(r request.Pending, cause error) (proto.Message, error) {
+	resp, progress, err := r.Finish(cause)
+	if progress == request.NeedsResume && resp == nil && err == nil {
+		return nil, errUnfinished
+	}
+	return resp, err
 }

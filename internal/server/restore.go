@@ -27,6 +27,12 @@ func (c Config) RestoreOptions() store.Options {
 	if c.MemoryBudgetBytes > 0 {
 		limitStore(&opts, c.MemoryLimits())
 	}
+	if c.Logical != nil {
+		// The machine's other members keep running, and the restore is stopped if they run short of
+		// memory. It therefore gets what a restore test gets.
+		opts.IndexBytes /= 2
+		opts.IndexBuildBytes /= 4
+	}
 	return opts
 }
 

@@ -67,3 +67,13 @@ func TestInterruptedImport(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreOfALogicalClusterLeavesMemoryForTheOtherMembers(t *testing.T) {
+	cfg := importConfig(vfs.NewMem())
+	cfg.MemoryBudgetBytes, cfg.Logical = 80<<20, new(Logical)
+	opts := cfg.RestoreOptions()
+	taken := opts.IndexBytes + opts.IndexBuildBytes
+	if usable := cfg.MemoryLimits().UsableBytes; taken <= 0 || taken > usable/4 {
+		t.Errorf("the restore may take %d of %d bytes", taken, usable)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
@@ -86,6 +87,8 @@ type Server struct {
 	newPeerURLs []string // new peer URLs to announce, or nil
 	// formerArchive is the archive that this member had before it restarted without one, or "".
 	formerArchive string
+	// accessUnconfirmed is set if an unconfirmed entry may change users or permissions.
+	accessUnconfirmed atomic.Bool
 
 	ended  chan struct{} // closed once the member has stopped and recorded a removal
 	once   sync.Once
@@ -153,6 +156,7 @@ func (s *Server) BeginShutdown() {
 func (s *Server) Close() error {
 	s.once.Do(func() {
 		s.BeginShutdown()
+		s.Leases.Lessor.AwaitHandover()
 		err := s.tasks.Stop(s.Local.Close)
 		s.closed = errors.Join(err, s.store.AfterClose(s.dir.Close))
 	})

@@ -106,6 +106,8 @@ func (s *Server) openAuthorizer() (err error) {
 		Authentication: s.cfg.Authentication, Store: s.store, Logger: s.cfg.Logger,
 		AdmitPassword: s.Admission.BeginPasswordCheck,
 		CatchUp:       func(ctx context.Context) error { return s.Local.Barrier(ctx) },
+		Expired:       s.isExpiredOnLeader,
+		Unconfirmed:   s.isAccessUnconfirmed,
 		Unguarded:     func(req proto.Message) bool { return s.migrator.IsUnguardedWrite(req) },
 		Changed:       func() { s.Watches.Recheck() },
 		Denied:        func(ctx context.Context, err error) { s.Auth.Audit.RecordDenial(ctx, err) },
@@ -151,7 +153,8 @@ func (s *Server) newSnapshots() *maintenance.Snapshots {
 	service := &maintenance.Snapshots{
 		Local: s.Local, Auth: s.Auth, Admission: s.Admission, Store: s.store,
 		Supported: s.cfg.supportedVersion(), KeptVersions: s.migrator.SnapshotVersions,
-		Convert: etcdmigrate.Snapshot,
+		EtcdRelease: s.migrator.SnapshotRelease, Convert: etcdmigrate.Snapshot,
+		Revocations: s.cfg.RevocationLists,
 	}
 	if hosted := s.cfg.Hosted; hosted != nil {
 		service.Hosted = func(cluster uint64) (*maintenance.Snapshots, func(bool) error) {

@@ -5,11 +5,13 @@ import (
 	"io"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/internal/server/monitor"
+	"github.com/kvorum/kvorum/internal/server/shares"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -41,7 +43,13 @@ func (s *Server) openStore(needsDatabase bool) error {
 func (s *Server) attachStore(state *store.Store) {
 	s.store.Store = state
 	s.Watches.Hub = watch.NewHub(state, s.watchOptions())
-	state.Observe(storeObserver{s.Watches.Hub, s.Admission})
+	observer := storeObserver{s.Watches.Hub, s.Admission}
+	if s.shares == nil {
+		state.Observe(observer)
+	} else {
+		s.shares.Open()
+		state.Observe(sharesObserver{observer, s.shares})
+	}
 	state.ObserveTokens(s.Auth.Tokens())
 }
 
@@ -71,6 +79,21 @@ type storeObserver struct {
 func (o storeObserver) Installed(revision int64) {
 	o.Hub.Installed(revision)
 	o.admission.SnapshotInstalled()
+}
+
+// sharesObserver also passes the changes of the store to the Kubernetes shares.
+type sharesObserver struct {
+	storeObserver
+	shares *shares.Guard
+}
+
+// Resized implements store.SizeObserver.
+func (o sharesObserver) Resized(r mvcc.Resize) { o.shares.Resized(r) }
+
+// Installed also notifies the shares.
+func (o sharesObserver) Installed(revision int64) {
+	o.storeObserver.Installed(revision)
+	o.shares.Installed()
 }
 
 // timedStore wraps the store to measure flushes and incoming snapshots.

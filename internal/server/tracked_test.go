@@ -53,7 +53,7 @@ func TestThrottledClientKeepsEssentials(t *testing.T) {
 			canceled, cancel := context.WithCancel(ctx)
 			cancel()
 			r.Resume(canceled)
-			if _, err := r.Finish(nil); !errors.Is(err, admission.ErrThrottled) {
+			if _, err := finishNow(r, nil); !errors.Is(err, admission.ErrThrottled) {
 				t.Errorf("%T: %v", c.req, err)
 			}
 		}

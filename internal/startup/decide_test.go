@@ -245,7 +245,7 @@ var rules = map[string]func(*situation) (applies, holds bool){
 	},
 }
 
-func TestR65EveryPlanFollowsTheRules(t *testing.T) {
+func TestEveryPlanFollowsTheRules(t *testing.T) {
 	applied, broken, total := map[string]bool{}, map[string]string{}, 0
 	enumerate(func(s *situation) {
 		total++

@@ -95,16 +95,18 @@ func TestFullQuota(t *testing.T) {
 // widgets is a control plane with the custom resource Widget.
 type widgets struct {
 	*plane
-	endpoint string
+	storage *procs.Cluster
 }
 
-func startWidgets(t *testing.T, encoding string) widgets {
+func startWidgets(t *testing.T, encoding string, storageFlags ...string) widgets {
 	p := &plane{t: t, dir: t.TempDir()}
 	p.config = p.file("kubeconfig")
 	t.Setenv("KUBECONFIG", p.config)
 	t.Setenv("KUBECACHEDIR", p.file("cache"))
+	system := procs.Kvorum(filepath.Join(*bin, "kvorum"))
+	system.Extra = storageFlags
 	storage, err := procs.Start(t.Context(), procs.Config{
-		System: procs.Kvorum(filepath.Join(*bin, "kvorum")), Size: 3, Dir: p.file("storage"),
+		System: system, Size: 3, Dir: p.file("storage"),
 	})
 	must(t, err)
 	t.Cleanup(storage.Kill)
@@ -128,7 +130,7 @@ func startWidgets(t *testing.T, encoding string) widgets {
 		return err == nil && p.client.RESTClient().Get().AbsPath(widgetsPath).Do(ctx).Error() == nil
 	})
 	p.start("kube-controller-manager", "--controllers=garbage-collector-controller")
-	return widgets{p, storage.Endpoints()[0]}
+	return widgets{p, storage}
 }
 
 // create creates a widget with additional fields in its metadata, and returns its UID.
@@ -207,7 +209,8 @@ func (w widgets) usedBytes() int64 {
 
 func (w widgets) kvorum(args ...string) string {
 	w.t.Helper()
-	out, err := w.command(filepath.Join(*bin, "kvorum"), append(args, "--endpoints", w.endpoint))
+	args = append(args, "--endpoints", w.storage.Endpoints()[0])
+	out, err := w.command(filepath.Join(*bin, "kvorum"), args)
 	must(w.t, err)
 	return out
 }

@@ -86,9 +86,9 @@ func checkScript(t *testing.T, mem *vfs.MemFS, done int, when string) {
 	}
 }
 
-// TestR4DirectoryCrashAtEachOperation cuts the power before each file operation on a new archive,
+// TestDirectoryCrashAtEachOperation cuts the power before each file operation on a new archive,
 // and again before each operation of the process that resumes it.
-func TestR4DirectoryCrashAtEachOperation(t *testing.T) {
+func TestDirectoryCrashAtEachOperation(t *testing.T) {
 	rng, cuts := rand.New(rand.NewPCG(1, 1)), 0
 	var write func(mem *vfs.MemFS, done int, before string)
 	write = func(mem *vfs.MemFS, done int, before string) {
@@ -116,9 +116,9 @@ func TestR4DirectoryCrashAtEachOperation(t *testing.T) {
 	}
 }
 
-// TestR4DirectoryAfterAKill checks that a process syncs the directories that a killed predecessor
+// TestDirectoryAfterAKill checks that a process syncs the directories that a killed predecessor
 // created but did not sync.
-func TestR4DirectoryAfterAKill(t *testing.T) {
+func TestDirectoryAfterAKill(t *testing.T) {
 	for at, killed := 0, true; killed; at++ {
 		mem, done, ops := vfs.NewCrashableMem(), 0, 0
 		killed = writeScript(t.Context(), mem, &done, func() error {

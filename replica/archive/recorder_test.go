@@ -509,3 +509,44 @@ func TestNoBaseOfAnEmptyLog(t *testing.T) {
 		}
 	})
 }
+
+// TestNewMemberContinuesAfterACrash starts a writer whose log begins after the proof in the end
+// object, as if it had joined in the last seconds before the previous writer crashed.
+func TestNewMemberContinuesAfterACrash(t *testing.T) {
+	for name, c := range map[string]struct {
+		boot, histories int
+	}{"same entries": {0, 1}, "other entries": {1, 2}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				store, old, joined := newMemory(), &member{first: 1}, &member{first: 4}
+				propose := func(data ...string) {
+					for _, d := range data {
+						old.propose(d)
+						joined.propose(d)
+					}
+				}
+				propose("a", "a")
+				_, end := recorded(t, Config{Store: store, Source: old, Group: "g"})
+				time.Sleep(endInterval / 2)
+				joined.boot = c.boot
+				propose("b", "b", "")
+				crashed := store.clone()
+				for objects := len(crashed.objects); len(crashed.objects) == objects; {
+					time.Sleep(10 * time.Millisecond)
+					crashed = store.clone() // has the new log object, but still the old end object
+				}
+				end()
+
+				_, end = recorded(t, Config{Store: crashed, Source: joined, Group: "g"})
+				joined.propose("c")
+				time.Sleep(2 * takeoverDelay)
+				end()
+				mustVerify(t, crashed)
+				catalog, err := Load(t.Context(), crashed)
+				if err != nil || len(catalog.Histories) != c.histories {
+					t.Fatalf("%d histories, want %d: %v", len(catalog.Histories), c.histories, err)
+				}
+			})
+		})
+	}
+}

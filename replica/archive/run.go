@@ -286,7 +286,10 @@ func (r *Recorder) continuable(ctx context.Context, c *Catalog) (*History, error
 func (r *Recorder) matchesLog(ctx context.Context, h *History) (bool, error) {
 	applied, _ := r.cfg.Source.Applied()
 	e, found := h.ends[h.lastRun()]
-	if !found || !r.isOwn(h.Group, h.signs) || h.Until.Index > applied || !r.has(e.Proof) {
+	if !found || !r.isOwn(h.Group, h.signs) || h.Until.Index > applied {
+		return false, nil
+	}
+	if r.lacks(e.Proof, applied) {
 		return false, nil
 	}
 	if h.Until.Index < applied {
@@ -294,8 +297,9 @@ func (r *Recorder) matchesLog(ctx context.Context, h *History) (bool, error) {
 			return false, nil //nolint:nilerr // the entry was compacted
 		}
 	}
-	// Empty entries are identical in every cluster, so they prove nothing.
-	proven := e.Proof.Index != 0
+	// The end object is up to endInterval older than the logs, so a member that has just joined may
+	// never have had its proof. The last log object then has to provide one.
+	proven := e.Proof.Index != 0 && r.has(e.Proof)
 	for _, l := range slices.Backward(h.Logs) {
 		if l.To != h.Until.Index {
 			continue
@@ -311,10 +315,22 @@ func (r *Recorder) matchesLog(ctx context.Context, h *History) (bool, error) {
 		if err != nil {
 			return false, nil //nolint:nilerr // Verify reports it; start a new history
 		}
-		last := s.entries[l.To-l.First]
-		return (proven || len(last.GetData()) > 0) && r.has(proofOf(last)), nil
+		archived := s.entries[:l.To-l.First+1]
+		last := archived[len(archived)-1]
+		return r.has(proofOf(last)) && (proven || r.hasLastProposal(archived)), nil
 	}
 	return proven, nil
+}
+
+// hasLastProposal reports whether this member's Raft log contains the last entry that has data.
+// Empty entries are identical in every cluster, so they prove nothing.
+func (r *Recorder) hasLastProposal(entries []*raftpb.Entry) bool {
+	for _, e := range slices.Backward(entries) {
+		if len(e.GetData()) > 0 {
+			return r.has(proofOf(e))
+		}
+	}
+	return false
 }
 
 // has reports whether this member's Raft log contains the entry identified by p.

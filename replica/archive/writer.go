@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/util/diskerr"
+	"github.com/kvorum/kvorum/internal/util/diskspace"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -273,9 +274,25 @@ func (p *partWriter) flush() error {
 	p.name.part++
 	data := encodeObjectInto(d.encoded, p.name, p.buf)
 	d.encoded.keep(data)
+	if dir, ok := localDir(p.to); ok {
+		if err := diskspace.CheckShared(p.ctx, dir, int64(len(data)), p.sizeBytes); err != nil {
+			return err
+		}
+	}
 	p.sizeBytes += int64(len(data))
 	p.buf = p.buf[:0]
 	return withRetries(p.ctx, func() error { return put(p.ctx, p.to, p.name, data) })
+}
+
+// localDir returns the directory that contains a store, if it is one.
+func localDir(s Store) (path string, ok bool) {
+	switch s := s.(type) {
+	case *Directory:
+		return s.path, true
+	case below:
+		return localDir(s.store)
+	}
+	return "", false
 }
 
 // rounded truncates t to milliseconds, the precision of marks and object names.

@@ -99,9 +99,10 @@ func TestTransferIsNotForwarded(t *testing.T) {
 	}
 }
 
-// TestR13SingleVoter requests a read index from a single-voter leader before an entry of its term
-// is committed. Raft would respond immediately with a commit index that may be stale.
-func TestR13SingleVoter(t *testing.T) {
+// TestSingleVoterReadWaitsForCommit requests a read index from a single-voter leader before an
+// entry of its term is committed. Raft would respond immediately with a commit index that may be
+// stale.
+func TestSingleVoterReadWaitsForCommit(t *testing.T) {
 	state := &words{
 		pos: group.Position{
 			Index: 1, Term: 1, ConfigIndex: 1,

@@ -51,6 +51,9 @@ type Config struct {
 	Log Log
 	// Position is the state machine's position at startup.
 	Position group.Position
+	// Committed, if not 0, is an entry of Log that is known to be committed. The first step then
+	// applies the log up to that entry, without waiting for a leader.
+	Committed group.Index
 	// CurrentPosition returns a position that the state machine has reached. Step calls it, for
 	// example to build snapshot metadata.
 	CurrentPosition func() group.Position
@@ -186,7 +189,10 @@ type Core struct {
 // member that predates the log.
 func New(cfg Config) (*Core, error) {
 	limits := cfg.Limits.withDefaults()
-	st := &storage{log: cfg.Log, position: cfg.Position, current: cfg.CurrentPosition}
+	st := &storage{
+		log: cfg.Log, position: cfg.Position, committed: cfg.Committed,
+		current: cfg.CurrentPosition,
+	}
 	if err := st.check(); err != nil {
 		return nil, err
 	}
@@ -605,6 +611,12 @@ func (c *Core) Status() Status {
 	}
 	if s.Role == Follower && !c.config.IsVoter(c.id) {
 		s.Role = Learner
+	}
+	switch {
+	case s.Role != Leader:
+		s.Transferred = c.known.Transferred
+	case bs.LeadTransferee != 0:
+		s.Transferred = s.Term
 	}
 	s.FailingOver = s.Leader == 0 && c.failover.leader != 0
 	s.CommittedInTerm = s.Term != 0 && c.committedTerm == s.Term

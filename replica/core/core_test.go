@@ -558,8 +558,9 @@ func (w *world) cmdState(*datadriven.TestData) {
 	}
 }
 
-// TestR3 checks that a member rejects a log that is inconsistent with its state.
-func TestR3(t *testing.T) {
+// TestLogMustAgreeWithTheState checks that a member rejects a log that is inconsistent with its
+// state.
+func TestLogMustAgreeWithTheState(t *testing.T) {
 	open := func(logAt, stateAt group.Index, term group.Term) error {
 		log, err := raftlog.Create(raftlog.Options{
 			FS: vfs.NewMem(), Dir: "log", Identity: raftlog.Identity{Cluster: 1, Member: 1},
@@ -642,9 +643,9 @@ func TestTornAppendCommitsNothing(t *testing.T) {
 	}
 }
 
-// TestR2 checks that a follower acknowledges an entry only after writing it, and that the leader
-// does not count its own unwritten copy toward the quorum.
-func TestR2(t *testing.T) {
+// TestOnlyWrittenEntriesAreAcknowledged checks that a follower acknowledges an entry only after
+// writing it, and that the leader does not count its own unwritten copy toward the quorum.
+func TestOnlyWrittenEntriesAreAcknowledged(t *testing.T) {
 	w := &world{t: t}
 	w.cmdMembers(&datadriven.TestData{CmdArgs: []datadriven.CmdArg{{
 		Key: "n", Vals: []string{"3"},
@@ -719,9 +720,9 @@ func TestIdleMarksTheLog(t *testing.T) {
 	}
 }
 
-// TestR7 checks that a candidate persists its own vote before requesting others. Otherwise it could
-// win, crash, and win the same term again.
-func TestR7(t *testing.T) {
+// TestCandidateStoresItsVoteBeforeItAsks checks that a candidate persists its own vote before
+// requesting others. Otherwise it could win, crash, and win the same term again.
+func TestCandidateStoresItsVoteBeforeItAsks(t *testing.T) {
 	w := &world{t: t}
 	w.cmdMembers(&datadriven.TestData{CmdArgs: []datadriven.CmdArg{{
 		Key: "n", Vals: []string{"3"},
@@ -874,8 +875,8 @@ func TestNoInstallDuringFlush(t *testing.T) {
 	}
 }
 
-// TestR24WipedDisk checks that a member stops if the group has seen it with a higher boot number.
-func TestR24WipedDisk(t *testing.T) {
+// TestWipedDisk checks that a member stops if the group has seen it with a higher boot number.
+func TestWipedDisk(t *testing.T) {
 	w := &world{t: t}
 	w.cmdMembers(&datadriven.TestData{CmdArgs: []datadriven.CmdArg{{
 		Key: "n", Vals: []string{"1"},

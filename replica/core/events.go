@@ -197,4 +197,7 @@ type Status struct {
 	// FailingOver is set while Leader is zero because the leader was reported down, for at most an
 	// election timeout. A new leader is normally known within milliseconds.
 	FailingOver bool
+	// Transferred is the last term that this member led, if it is or was transferring its
+	// leadership at the end of that term. Otherwise it is 0.
+	Transferred group.Term
 }

@@ -45,7 +45,7 @@ func (w *world) wantLeader(leader group.MemberID, term group.Term, observers ...
 	}
 }
 
-func TestR34FailoverNeedsNoTick(t *testing.T) {
+func TestFailoverNeedsNoTick(t *testing.T) {
 	t.Run("simultaneous reports", func(t *testing.T) {
 		w := ledByOne(t, 5)
 		w.cut[1] = true
@@ -119,7 +119,7 @@ func TestFailoverFallsBackToTheTimeout(t *testing.T) {
 	w.wantLeader(3, 3, 2, 3)
 }
 
-func TestR34WrongReportsKeepTheLeader(t *testing.T) {
+func TestWrongReportsKeepTheLeader(t *testing.T) {
 	t.Run("a minority suspects the leader", func(t *testing.T) {
 		w := ledByOne(t, 5)
 		w.reportDown(1, 2, 3)

@@ -36,8 +36,8 @@ func entryCount(messages []*raftpb.Message) (n int) {
 	return n
 }
 
-// TestR31RetryOmitsWithdrawnCommands checks the batches of a leader that was partitioned.
-func TestR31RetryOmitsWithdrawnCommands(t *testing.T) {
+// TestRetryOmitsWithdrawnCommands checks the batches of a leader that was partitioned.
+func TestRetryOmitsWithdrawnCommands(t *testing.T) {
 	w := newPipelinedWorld(t, 3)
 	old := w.members[0]
 	w.cut[old.id] = true
@@ -55,7 +55,7 @@ func TestR31RetryOmitsWithdrawnCommands(t *testing.T) {
 	w.wantState("b e", w.members...)
 }
 
-func TestR31LateForwardIsDropped(t *testing.T) {
+func TestLateForwardIsDropped(t *testing.T) {
 	for ticks, want := range map[int]string{ForwardTimeouts * 10: "a", ForwardTimeouts*10 + 1: ""} {
 		w := newPipelinedWorld(t, 3)
 		leader, follower := w.members[0], w.members[1]
@@ -88,8 +88,8 @@ func TestLargeForwardCrossesANarrowLink(t *testing.T) {
 	}
 }
 
-// TestR31RetriesDoNotAmplify delays a window of large batches for six election timeouts.
-func TestR31RetriesDoNotAmplify(t *testing.T) {
+// TestRetriesDoNotAmplify delays a window of large batches for six election timeouts.
+func TestRetriesDoNotAmplify(t *testing.T) {
 	const batches = 20
 	w := newPipelinedWorld(t, 3)
 	leader, follower := w.members[0], w.members[1]

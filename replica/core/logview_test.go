@@ -26,10 +26,10 @@ func logAt(t *testing.T, at raftlog.Snapshot) *raftlog.Log {
 	return log
 }
 
-// TestR38AnnouncementOfReplacedEntry follows figure 8 of the Raft paper. A member has entries 5 and
+// TestAnnouncementOfReplacedEntry follows figure 8 of the Raft paper. A member has entries 5 and
 // 6 of term 2 on its disk. The deposed leader of term 3 replaces them, and before that is written,
 // a peer reports an entry as committed.
-func TestR38AnnouncementOfReplacedEntry(t *testing.T) {
+func TestAnnouncementOfReplacedEntry(t *testing.T) {
 	appendOf := func(term uint64, indexes ...uint64) Event {
 		m := &raftpb.Message{
 			Type: raftpb.MsgApp.Enum(), From: &term, To: new(uint64(5)), Term: &term,
@@ -93,8 +93,8 @@ func TestR38AnnouncementOfReplacedEntry(t *testing.T) {
 	}
 }
 
-// TestR38LogViewMatchesModel compares the view with a slice of terms, while the writes lag.
-func TestR38LogViewMatchesModel(t *testing.T) {
+// TestLogViewMatchesModel compares the view with a slice of terms, while the writes lag.
+func TestLogViewMatchesModel(t *testing.T) {
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		log := logAt(t, raftlog.Snapshot{Index: 1, Term: 1})

@@ -18,7 +18,7 @@ type LogWriter struct {
 	applier *Applier
 
 	term, vote uint64          // last written
-	commit     uint64          // last written in this boot
+	commit     uint64          // last written
 	newest     uint64          // the commit index of the last append that had one, written or not
 	batches    []raftlog.Batch // reused between calls
 }
@@ -27,7 +27,9 @@ type LogWriter struct {
 // them with Apply.
 func NewLogWriter(log Log, applier *Applier) *LogWriter {
 	hs := log.HardState()
-	return &LogWriter{log: log, applier: applier, term: hs.GetTerm(), vote: hs.GetVote()}
+	return &LogWriter{
+		log: log, applier: applier, term: hs.GetTerm(), vote: hs.GetVote(), commit: hs.GetCommit(),
+	}
 }
 
 // WritesNothing reports whether the append requires no disk write and only carries messages that
@@ -93,7 +95,7 @@ func (w *LogWriter) Idle() error {
 }
 
 // SaveCommit writes the applied index as the commit index, without a sync. Call it when the log has
-// become idle, so that the next boot knows which entries it must not let a leader overwrite. An
+// become idle, so that the next boot replays those entries, and lets no leader overwrite them. An
 // error is fatal to the member.
 func (w *LogWriter) SaveCommit() error {
 	applied := uint64(w.applier.Position().Index)

@@ -49,9 +49,9 @@ func (w *world) wantState(want string, members ...*member) {
 	}
 }
 
-// TestR31BatchesAreAppliedOnceAndInOrder forwards three batches in every order, with losses and
+// TestBatchesAreAppliedOnceAndInOrder forwards three batches in every order, with losses and
 // duplicates. Only the loss of the last batch needs a timeout to be noticed.
-func TestR31BatchesAreAppliedOnceAndInOrder(t *testing.T) {
+func TestBatchesAreAppliedOnceAndInOrder(t *testing.T) {
 	for _, arrivals := range [][]int{
 		{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0},
 		{2}, {0, 2}, {1, 2}, {0, 0, 2, 2, 1, 1, 0},
@@ -86,8 +86,8 @@ func (w *world) wantReplay(m *member) {
 	}
 }
 
-// TestR31BatchesFollowTheLeader checks that all batches in flight are sent to a new leader at once.
-func TestR31BatchesFollowTheLeader(t *testing.T) {
+// TestBatchesFollowTheLeader checks that all batches in flight are sent to a new leader at once.
+func TestBatchesFollowTheLeader(t *testing.T) {
 	w := newPipelinedWorld(t, 3)
 	w.propose(w.members[1], "a", "b", "c")
 	w.members[0].inbox = w.members[0].inbox[:1]
@@ -140,9 +140,9 @@ func TestFullWindowsFitInTheLeader(t *testing.T) {
 	}
 }
 
-// TestR32EarlyCommitNeedsAQuorumOfDisks checks that a follower commits its batch before the leader
+// TestEarlyCommitNeedsAQuorumOfDisks checks that a follower commits its batch before the leader
 // does, but only after both have synced it, and only if the two are a quorum.
-func TestR32EarlyCommitNeedsAQuorumOfDisks(t *testing.T) {
+func TestEarlyCommitNeedsAQuorumOfDisks(t *testing.T) {
 	for n, want := range map[int]string{2: "a", 3: "a", 4: "", 5: ""} {
 		for _, leaderFirst := range []bool{true, false} {
 			w := newPipelinedWorld(t, n)
@@ -171,9 +171,9 @@ func TestR32EarlyCommitNeedsAQuorumOfDisks(t *testing.T) {
 	}
 }
 
-// TestR32NoEarlyCommitDuringAChange checks that the leader reports nothing while its log has a
+// TestNoEarlyCommitDuringAChange checks that the leader reports nothing while its log has a
 // configuration change that it has not applied.
-func TestR32NoEarlyCommitDuringAChange(t *testing.T) {
+func TestNoEarlyCommitDuringAChange(t *testing.T) {
 	w := newPipelinedWorld(t, 3)
 	leader, follower := w.members[0], w.members[1]
 	w.step(leader, Reconfigure{Change: group.Reconfiguration{If: 1, Learn: []group.MemberID{4}}})
@@ -187,9 +187,9 @@ func TestR32NoEarlyCommitDuringAChange(t *testing.T) {
 	}
 }
 
-// TestR33ReadsCoverEarlyCommits checks reads at the leader and at the other follower while the
+// TestReadsCoverEarlyCommits checks reads at the leader and at the other follower while the
 // acknowledgments that would let the leader commit are delayed.
-func TestR33ReadsCoverEarlyCommits(t *testing.T) {
+func TestReadsCoverEarlyCommits(t *testing.T) {
 	for _, at := range []int{0, 2} {
 		w := newPipelinedWorld(t, 3)
 		leader, follower, other, reader := w.members[0], w.members[1], w.members[2], w.members[at]
@@ -219,9 +219,9 @@ func TestR33ReadsCoverEarlyCommits(t *testing.T) {
 	}
 }
 
-// TestR33ReadOutlivesAnUncommittedIndex checks that a read does not wait for an index that a new
+// TestReadOutlivesAnUncommittedIndex checks that a read does not wait for an index that a new
 // leader's shorter log never reaches.
-func TestR33ReadOutlivesAnUncommittedIndex(t *testing.T) {
+func TestReadOutlivesAnUncommittedIndex(t *testing.T) {
 	w := newPipelinedWorld(t, 3)
 	leader, follower, reader := w.members[0], w.members[1], w.members[2]
 	w.propose(leader, "a", "b", "c")

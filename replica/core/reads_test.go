@@ -6,9 +6,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// TestR14FollowerReadCountsTowardQuorum checks that the leader responds immediately if it forms a
+// TestFollowerReadCountsTowardQuorum checks that the leader responds immediately if it forms a
 // quorum with the requesting follower, and sends heartbeats otherwise.
-func TestR14FollowerReadCountsTowardQuorum(t *testing.T) {
+func TestFollowerReadCountsTowardQuorum(t *testing.T) {
 	for n, want := range map[int]raftpb.MessageType{
 		2: raftpb.MsgReadIndexResp, 3: raftpb.MsgReadIndexResp, 4: raftpb.MsgHeartbeat,
 		5: raftpb.MsgHeartbeat,
@@ -37,9 +37,9 @@ func TestR14FollowerReadCountsTowardQuorum(t *testing.T) {
 	}
 }
 
-// TestR13FollowerReadWaitsForCommit checks that a leader serves no read index before it has
+// TestFollowerReadWaitsForCommit checks that a leader serves no read index before it has
 // committed an entry in its term.
-func TestR13FollowerReadWaitsForCommit(t *testing.T) {
+func TestFollowerReadWaitsForCommit(t *testing.T) {
 	w := newWorld(t, 3)
 	leader := w.members[0]
 	w.step(leader, Campaign{})

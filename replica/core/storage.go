@@ -15,9 +15,10 @@ import (
 // storage implements raft.Storage. Entries come from the log, and the configuration and snapshot
 // metadata from the state machine.
 type storage struct {
-	log      Log
-	position group.Position // at startup
-	current  func() group.Position
+	log       Log
+	position  group.Position // at startup
+	committed group.Index    // Config.Committed
+	current   func() group.Position
 	// singleEntry limits Entries to one entry. It is set while a heartbeat response is processed,
 	// because Raft then resends unacknowledged entries, and every linearizable read causes a
 	// heartbeat. Without the limit, the leader could read and send the same megabyte to a lagging
@@ -68,8 +69,8 @@ func (s *storage) check() error {
 
 // InitialState returns the hard state with a recomputed commit index (invariant R3). The commit
 // index that an older release stored is unsafe: after a torn write, it may cover old, uncommitted
-// entries that the write should have replaced. The leader supplies the commit index again. Until
-// then, it is the greater of the applied index and the result of committedChanges.
+// entries that the write should have replaced. Only the caller can rule that out, and then
+// sets Config.Committed.
 func (s *storage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 	hs := &raftpb.HardState{}
 	if saved := s.log.HardState(); saved != nil {
@@ -79,7 +80,7 @@ func (s *storage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	hs.Commit = new(max(uint64(s.position.Index), committed))
+	hs.Commit = new(max(uint64(s.position.Index), uint64(s.committed), committed))
 	if hs.GetTerm() < uint64(s.position.Term) {
 		hs.Term, hs.Vote = new(uint64(s.position.Term)), nil
 	}
@@ -89,8 +90,8 @@ func (s *storage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 // scanBytes limits the size of each read when scanning the log.
 const scanBytes = 4 << 20
 
-// committedChanges returns the index of the second-to-last unapplied configuration change in the
-// log, or 0 if there are fewer than two. That change is known to be committed, because a leader
+// committedChanges returns the index of the second-to-last configuration change above the known
+// commit index, or 0 if there are fewer than two. That change is committed too, because a leader
 // appends a change only after applying the previous one.
 //
 // The member must apply it before campaigning. Raft is safe only if a candidate's configuration is
@@ -104,7 +105,7 @@ func (s *storage) committedChanges() (uint64, error) {
 		return 0, err
 	}
 	var newest, before uint64
-	for at := uint64(s.position.Index) + 1; at <= last; {
+	for at := uint64(max(s.position.Index, s.committed)) + 1; at <= last; {
 		entries, err := s.Entries(at, last+1, scanBytes)
 		if err != nil {
 			return 0, fmt.Errorf("failed to read entries from index %d: %w", at, err)

@@ -14,7 +14,7 @@ func TestBufferShrinksAfterABurst(t *testing.T) {
 	defer mustClose(t, l)
 	mustAppend(t, l, Batch{HardState: testHardState(1, 1, 0), Entries: testEntries(1, burst, 1)})
 	grown := cap(l.buf)
-	for i := uint64(burst + 1); i <= burst+bufWrites; i++ {
+	for i := uint64(burst + 1); i <= burst+writesPerBuf; i++ {
 		mustAppend(t, l, Batch{Entries: testEntries(i, i, 1)})
 	}
 	if cap(l.buf) >= grown/10 {

@@ -72,10 +72,10 @@ func forEachFlip(t *testing.T, fs *vfs.MemFS, f func(flipped *vfs.MemFS, seq uin
 	}
 }
 
-// TestR9EveryFlippedByteAfterCloseIsFound corrupts every byte of a closed log, and the next test
+// TestEveryFlippedByteAfterCloseIsFound corrupts every byte of a closed log, and the next test
 // does the same after a process kill. Each corruption must be reported with its location or be
 // harmless. No entry may be lost silently.
-func TestR9EveryFlippedByteAfterCloseIsFound(t *testing.T) {
+func TestEveryFlippedByteAfterCloseIsFound(t *testing.T) {
 	fs, l, _ := smallLog(t)
 	mustAppend(t, l, Batch{Entries: testEntries(70, 71, 3)}) // Close syncs it
 	state, err := describe(l)
@@ -86,7 +86,7 @@ func TestR9EveryFlippedByteAfterCloseIsFound(t *testing.T) {
 	flipAll(t, fs.CrashClone(vfs.CrashCloneCfg{}), state)
 }
 
-func TestR9EveryFlippedByteAfterKillIsFound(t *testing.T) {
+func TestEveryFlippedByteAfterKillIsFound(t *testing.T) {
 	fs, l, state := smallLog(t)
 	if err := l.Mark(); err != nil {
 		t.Fatal(err)
@@ -253,8 +253,8 @@ func TestShortenedAndMissingFiles(t *testing.T) {
 	}
 }
 
-// TestR9MiddleOfTheLogIsNeverCut corrupts a record that later writes prove to have been synced.
-func TestR9MiddleOfTheLogIsNeverCut(t *testing.T) {
+// TestMiddleOfTheLogIsNeverCut corrupts a record that later writes prove to have been synced.
+func TestMiddleOfTheLogIsNeverCut(t *testing.T) {
 	fs, l, _ := smallLog(t)
 	path := l.current().path
 	var entry66 Record
@@ -282,9 +282,9 @@ func TestR9MiddleOfTheLogIsNeverCut(t *testing.T) {
 	}
 }
 
-// TestR9LastRecordIsFoundAfterZeros zeroes ranges of all lengths before the last record. The scan
+// TestLastRecordIsFoundAfterZeros zeroes ranges of all lengths before the last record. The scan
 // must still find that record, which proves that the range was synced.
-func TestR9LastRecordIsFoundAfterZeros(t *testing.T) {
+func TestLastRecordIsFoundAfterZeros(t *testing.T) {
 	fs := vfs.NewMem()
 	opts := testOptions(fs)
 	opts.SegmentSizeBytes = 1 << 16

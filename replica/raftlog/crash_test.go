@@ -291,7 +291,8 @@ func TestCrashDuringOpen(t *testing.T) {
 	removals := 0
 	r.opts.FS = errorfs.Wrap(base, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpRename && r.log != nil && r.model.floor.index == 99 {
-			if removals++; removals > 1 {
+			removals++
+			if removals > 1 {
 				return stop
 			}
 		}
@@ -338,10 +339,10 @@ func TestCrashDuringOpen(t *testing.T) {
 	mustClose(t, l)
 }
 
-// TestR6WriteErrorsAreLatched fails each mutating file operation of a script once. All later
+// TestWriteErrorsAreLatched fails each mutating file operation of a script once. All later
 // appends must fail although the disk has recovered, and Open must find everything that was
 // acknowledged.
-func TestR6WriteErrorsAreLatched(t *testing.T) {
+func TestWriteErrorsAreLatched(t *testing.T) {
 	for n := 1; ; n++ {
 		if done := failAt(t, n); done {
 			if n < 50 {
@@ -359,7 +360,8 @@ func failAt(t *testing.T, n int) (done bool) {
 	r.opts = testOptions(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if armed && op.Kind.ReadOrWrite() == errorfs.OpIsWrite && op.Kind != errorfs.OpFileReadAt &&
 			op.Kind != errorfs.OpFileClose {
-			if count++; count == n {
+			count++
+			if count == n {
 				return errorfs.ErrInjected
 			}
 		}
@@ -400,7 +402,7 @@ func failAt(t *testing.T, n int) (done bool) {
 			t.Fatalf("failure %d: %v", n, err)
 		}
 		armed = false
-		if got, err := describe(r.log); got != before && s.truncate == 0 || err != nil {
+		if got, err := describe(r.log); (got != before && s.truncate == 0) || err != nil {
 			t.Fatalf("failure %d: readers see unsynced data (%v):\n%s", n, err, got)
 		}
 		if err := r.log.Append(Batch{Sync: true}); !errors.Is(err, ErrBroken) {

@@ -12,7 +12,7 @@
 //   - An entry replaces all entries at or above its index, even below the snapshot, and a snapshot
 //     record takes effect at its position in the log (R5).
 //   - A write or sync error is permanent (R6).
-//   - Files are created, renamed and removed durably, one at a time (R4).
+//   - An open log creates, recycles and removes its segments durably, one at a time (R4).
 //
 // # On-disk format
 //
@@ -20,6 +20,9 @@
 // either zero-filled or recycled, and is synced at its final size before it gets that name, so
 // appends never change file metadata. Fixed-size integers are little-endian, and varints are as in
 // binary.AppendUvarint.
+//
+// Segments get the second name with [Options.RenameSegments]. A *.log file with seq 0, the stub,
+// then has only a header of a newer version, so that release 0.4.0 rejects the log.
 //
 // A segment consists of a header and a sequence of records:
 //
@@ -79,17 +82,37 @@
 // corruption with the file and offset, and modifies nothing (R9).
 //
 // Corruption is therefore always detected in a header, a checkpoint, any segment but the last, and
-// any write but the last. It is detected in the last write if a mark follows it on disk, which is
-// the case:
+// any write that was synced before a later write began. In the writes that the last sync made
+// durable, it is detected if a mark follows them on disk, which is the case:
 //
 //   - after Close, which syncs the mark;
 //   - after the process is killed, unless that happens between the sync and the mark;
 //   - after power loss, if the log was idle long enough for the operating system to flush the mark.
 //
-// Two cases cannot be detected. Corruption of the last synced write looks like a torn write if
-// power failed before its mark reached the disk. The loss of whole files at the end of the log
+// Two cases cannot be detected. Corruption of the writes of the last sync looks like a torn write
+// if power failed before their mark reached the disk. The loss of whole files at the end of the log
 // looks like a crash just before they were created, so the caller must compare the state machine's
 // applied index with LastIndex.
+//
+// # Invariants
+//
+// The recovery rules above rely on the order of the writes. The log checks that order before it
+// acts. A violation is a bug: it breaks the log like an I/O error, and wraps assert.ErrBroken.
+//
+//   - Records leave space for an end record, so a segment never grows.
+//   - A segment is created only after all of its predecessor is durable.
+//   - A mark is written only after everything before it is durable.
+//   - A segment is removed only after the truncate record that releases it is durable.
+//   - The lowest needed segment never decreases.
+//
+// Tests and simulations also check the index in memory:
+//
+//   - Its entries follow the floor without a gap, and lie at ascending positions in live segments.
+//   - The cache is a suffix of those entries.
+//   - A checkpoint in the middle of an Append describes the state that the records before it give.
+//
+// Open never asserts anything about the bytes that it reads. Those are either valid, torn or
+// corrupt.
 //
 // # Concurrency
 //
@@ -97,6 +120,9 @@
 // Mark, TruncateBelow and Close must be called from a single goroutine. All other methods may be
 // called concurrently at any time. Readers see a batch once it is written and, if requested,
 // synced. They never wait for a write or a sync.
+//
+// The lock order is Log.filesMu, then Log.viewMu. A read from disk holds filesMu, so that no
+// segment is closed or renamed meanwhile. No I/O happens while viewMu is held.
 //
 // The package does not lock the directory, interpret configurations or snapshot contents, or decide
 // when to truncate.

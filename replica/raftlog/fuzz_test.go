@@ -50,7 +50,7 @@ func FuzzDecodeRecord(f *testing.F) {
 			}
 		}
 		decodeHardState(r.payload)
-		decodeRestart(r.payload)
+		decodeSnapshot(r.payload)
 		decodeTruncation(r.payload)
 	})
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // Record is a log record as reported by Inspect. Fields that do not apply to its type are zero.
@@ -28,6 +30,12 @@ type Record struct {
 	Identity Identity
 }
 
+func (r *Record) setHardState(h hardState) {
+	r.Term = h.term
+	r.Vote = h.vote
+	r.Commit = h.commit
+}
+
 // Inspect calls visit for every record of the log in dir, in order. It is read-only and accepts a
 // log of any identity. It stops at the first error from visit. If the log is corrupt or has a newer
 // format, Inspect visits the records up to that point and returns the error that Open would.
@@ -46,4 +54,18 @@ func Inspect(fs vfs.FS, dir string, visit func(Record) error) error {
 		return fmt.Errorf("inspect raft log: %w", err)
 	}
 	return nil
+}
+
+// LastTruncated returns the index in the last readable truncate record of the closed log in dir, or
+// 0 if there is none. It is a lower bound: the log may have dropped later entries too, for example
+// by a snapshot, or in records that cannot be read.
+func LastTruncated(fs vfs.FS, dir string) (index group.Index) {
+	// The records before an error still give a valid lower bound, and Open reports the error.
+	_ = Inspect(fs, dir, func(r Record) error {
+		if r.Type == typeTruncate.String() {
+			index = group.Index(r.Index)
+		}
+		return nil
+	})
+	return index
 }

@@ -14,7 +14,8 @@ func TestInterruptedSyncs(t *testing.T) {
 	calls := 0
 	interrupt := errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileSyncData {
-			if calls++; calls%3 != 0 {
+			calls++
+			if calls%3 != 0 {
 				return syscall.EINTR
 			}
 		}

@@ -12,14 +12,13 @@ import (
 
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
 // stubSeq names a file that has only a header with a higher format version. Release 0.4.0 then
 // rejects a log with renamed segments as too new, instead of taking it for lost.
 const stubSeq = 0
 
+// segmentName has a fixed width, so that the order of names is that of sequence numbers.
 func segmentName(seq uint64) string { return fmt.Sprintf("%016x%s", seq, segmentSuffix) }
 
 // parseSegmentName is the inverse of segmentName. It returns false for any other name.
@@ -28,6 +27,7 @@ func parseSegmentName(name string) (uint64, bool) {
 	return seq, err == nil && segmentName(seq) == name
 }
 
+// renamedPath returns the path of a *.log segment after Options.RenameSegments.
 func renamedPath(path string) string {
 	return strings.TrimSuffix(path, segmentSuffix) + renamedSuffix
 }
@@ -49,13 +49,16 @@ func listSegments(fs vfs.FS, dir string) (files []segmentFile, err error) {
 	slices.Sort(names) // segmentSuffix precedes renamedSuffix
 	for _, name := range names {
 		seq, ok := parseSegmentName(strings.Replace(name, renamedSuffix, segmentSuffix, 1))
-		switch path, last := fs.PathJoin(dir, name), len(files)-1; {
-		case !ok || seq == stubSeq:
-		case last >= 0 && files[last].seq == seq:
-			files[last] = segmentFile{seq, path, files[last].path}
-		default:
-			files = append(files, segmentFile{seq: seq, path: path})
+		if !ok || seq == stubSeq {
+			continue
 		}
+		file := segmentFile{seq: seq, path: fs.PathJoin(dir, name)}
+		if last := len(files) - 1; last >= 0 && files[last].seq == seq {
+			// The segment has both names, and this is the new one.
+			file.duplicate = files[last].path
+			files = files[:last]
+		}
+		files = append(files, file)
 	}
 	return files, nil
 }
@@ -77,9 +80,9 @@ func checkDuplicates(fs vfs.FS, files []segmentFile) error {
 		if f.duplicate == "" {
 			continue
 		}
-		current, err1 := hashFile(fs, f.path)
-		former, err2 := hashFile(fs, f.duplicate)
-		if err := errors.Join(err1, err2); err != nil {
+		current, currentErr := hashFile(fs, f.path)
+		former, formerErr := hashFile(fs, f.duplicate)
+		if err := errors.Join(currentErr, formerErr); err != nil {
 			return err
 		}
 		if !bytes.Equal(current, former) {
@@ -105,81 +108,34 @@ func hashFile(fs vfs.FS, path string) ([]byte, error) {
 	return sum.Sum(nil), nil
 }
 
-// removeDuplicates must precede the recycling of a segment, which would change both of its names.
-func removeDuplicates(fs vfs.FS, files []segmentFile) (err error) {
+// removeDuplicates removes the former names. It must precede the recycling of a segment, which
+// would change the contents under both names.
+func removeDuplicates(fs vfs.FS, files []segmentFile) error {
 	for _, f := range files {
-		if f.duplicate != "" && err == nil {
-			err = fs.Remove(f.duplicate)
-		}
-	}
-	return err
-}
-
-// Remove deletes the segments of the closed log in dir, oldest first, so that Create succeeds.
-func Remove(fs vfs.FS, dir string) error {
-	files, err := listSegments(fs, dir)
-	if err == nil {
-		err = removeDuplicates(fs, files)
-	}
-	for i := 0; i < len(files) && err == nil; i++ {
-		err = fs.Remove(files[i].path)
-	}
-	return err
-}
-
-// renameSegments implements Options.RenameSegments. Either name is valid, so a failure is only
-// logged. Windows cannot rename an open file, and a full disk has no space for the stub.
-func (l *Log) renameSegments() {
-	if l.renamed || l.opts.RenameSegments == nil || !l.opts.RenameSegments() {
-		return
-	}
-	l.renamed = true
-	fs := l.opts.FS
-	err := writeStub(fs, l.opts.Dir)
-	l.files.Lock()
-	for _, s := range l.segments {
-		if err != nil || !strings.HasSuffix(s.path, segmentSuffix) {
+		if f.duplicate == "" {
 			continue
 		}
-		if err = fs.Rename(s.path, renamedPath(s.path)); err == nil {
-			s.path = renamedPath(s.path)
-		}
-	}
-	l.files.Unlock()
-	if err = errors.Join(err, durable.SyncDir(fs, l.opts.Dir)); err != nil {
-		l.opts.Logger.Warn("failed to rename the existing Raft log segments; exclude them from "+
-			"any cleanup of *.log files", "error", err)
-	}
-}
-
-// RenameSegments gives the segments of the closed log in dir the names that Options.RenameSegments
-// describes. It writes nothing if they have those names, or if there is no log. The log remains
-// valid after a failure or a crash.
-func RenameSegments(fs vfs.FS, dir string) error {
-	files, err := listSegments(fs, dir)
-	files = slices.DeleteFunc(files, func(f segmentFile) bool {
-		return strings.HasSuffix(f.path, renamedSuffix)
-	})
-	if len(files) == 0 {
-		return err
-	}
-	if err := writeStub(fs, dir); err != nil {
-		return err
-	}
-	for _, f := range files {
-		if err := fs.Rename(f.path, renamedPath(f.path)); err != nil {
+		if err := fs.Remove(f.duplicate); err != nil {
 			return err
 		}
 	}
-	return durable.SyncDir(fs, dir)
+	return nil
 }
 
-// writeStub creates the file with stubSeq, unless it exists.
-func writeStub(fs vfs.FS, dir string) error {
-	stub := fs.PathJoin(dir, segmentName(stubSeq))
-	if exists, err := durable.Exists(fs, stub); exists || err != nil {
+// Remove deletes the segments of the closed log in dir, oldest first, so that Create succeeds. It
+// does not sync the directory.
+func Remove(fs vfs.FS, dir string) error {
+	files, err := listSegments(fs, dir)
+	if err != nil {
 		return err
 	}
-	header := segmentHeader{version: formatVersion + 1}
-	return durable.Replace(fs, stub, bytes.NewReader(header.encode()))
+	if err := removeDuplicates(fs, files); err != nil {
+		return err
+	}
+	for _, f := range files {
+		if err := fs.Remove(f.path); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"go.etcd.io/raft/v3/raftpb"
 )
 
@@ -39,6 +40,27 @@ func TestRenamedSegmentsSurviveACleanup(t *testing.T) {
 	l = mustOpen(t, opts)
 	defer mustClose(t, l)
 	wantEntries(t, l, 1, 200, termIs(1))
+}
+
+func TestNoSegmentIsRenamedWithoutTheStub(t *testing.T) {
+	fs := vfs.NewMem()
+	opts := testOptions(errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if strings.Contains(op.Path, segmentName(stubSeq)) {
+			return errorfs.ErrInjected
+		}
+		return nil
+	})))
+	opts.RenameSegments = func() bool { return true }
+	l := mustCreate(t, opts, Snapshot{})
+	defer mustClose(t, l)
+	for first := uint64(1); len(l.segments) < 2; first += 100 {
+		mustAppend(t, l, Batch{Entries: testEntries(first, first+99, 1), Sync: true})
+	}
+	for _, s := range l.segments {
+		if strings.HasSuffix(s.path, renamedSuffix) {
+			t.Errorf("release 0.4.0 would overlook %s", s.path)
+		}
+	}
 }
 
 func TestRenameSegmentsOfAClosedLog(t *testing.T) {

@@ -26,6 +26,7 @@ func Open(opts Options) (*Log, error) {
 	return l, nil
 }
 
+// recoverLog implements Open. After a failure, it closes the segments that it has opened.
 func recoverLog(opts Options) (*Log, error) {
 	files, err := listSegments(opts.FS, opts.Dir)
 	if err != nil {
@@ -36,34 +37,45 @@ func recoverLog(opts Options) (*Log, error) {
 			opts.Dir)
 	}
 	l := &Log{opts: opts}
-	id := opts.Identity
-	r := &replay{
-		fs: opts.FS, identity: &id, table: table{recentMax: opts.CacheBytes},
-	}
-	open := func(path string) (vfs.File, error) { return opts.FS.OpenReadWrite(path, diskCategory) }
-	err = r.run(files, open, func(s *segment) error {
-		l.segments = append(l.segments, s)
-		return nil
-	})
-	if err == nil {
-		err = removeDuplicates(opts.FS, files)
-	}
-	if err == nil {
-		err = l.resume(r)
-	}
+	err = l.load(files)
 	if err != nil {
 		for _, s := range l.segments {
-			err = errors.Join(err, s.close())
+			closeErr := s.close()
+			err = errors.Join(err, closeErr)
 		}
 		return nil, err
 	}
 	return l, nil
 }
 
+// load replays the segments, and prepares the log for appends. The segments that it has added to l
+// stay open after a failure.
+func (l *Log) load(files []segmentFile) error {
+	fs := l.opts.FS
+	id := l.opts.Identity
+	r := &replay{fs: fs, identity: &id, table: table{maxRecentBytes: l.opts.CacheBytes}}
+	open := func(path string) (vfs.File, error) { return fs.OpenReadWrite(path, diskCategory) }
+	keep := func(s *segment) error {
+		l.segments = append(l.segments, s)
+		return nil
+	}
+	if err := r.run(files, open, keep); err != nil {
+		return err
+	}
+	// The files are modified only after the whole log has been verified.
+	if err := removeDuplicates(fs, files); err != nil {
+		return err
+	}
+	return l.resume(r)
+}
+
 // resume makes the replayed records durable, records the new boot number and cleans up the
 // directory, in that order.
 func (l *Log) resume(r *replay) error {
-	l.table, l.lowSeq = r.table, r.lowSeq
+	l.table = r.table
+	l.lowSeq = r.lowSeq
+	// The remnants of a torn write stay in the file. The higher number keeps the next replay from
+	// accepting them if one happens to follow a new record.
 	l.boot = r.boot + 1
 	// The previous process may have crashed between a rename and the directory sync.
 	if err := durable.SyncDir(l.opts.FS, l.opts.Dir); err != nil {
@@ -75,10 +87,11 @@ func (l *Log) resume(r *replay) error {
 	if err := l.startBoot(r.tail.closed); err != nil {
 		return err
 	}
-	if r.tail.dropped > 0 {
+	if r.tail.droppedRecords > 0 {
 		l.opts.Logger.Warn("discarded a torn write at the end of the Raft log", "file", r.path,
-			"offset", r.tail.offset, "records", r.tail.dropped)
+			"offset", r.tail.offset, "records", r.tail.droppedRecords)
 	}
+	// A crash may have interrupted a truncation between its record and the removal of segments.
 	if err := l.dropSegments(); err != nil {
 		return err
 	}
@@ -90,8 +103,8 @@ func (l *Log) resume(r *replay) error {
 // pages clean.
 func (l *Log) syncTail(r *replay) error {
 	s := l.current()
-	if from := r.tail.proven; from < s.usedBytes {
-		if _, err := s.file.WriteAt(slices.Clone(r.data[from:s.usedBytes]), from); err != nil {
+	if from := r.tail.provenTo; from < s.usedBytes {
+		if _, err := s.file.WriteAt(r.data[from:s.usedBytes], from); err != nil {
 			return fmt.Errorf("rewrite %s from offset %d: %w", s.path, from, err)
 		}
 	}
@@ -100,7 +113,7 @@ func (l *Log) syncTail(r *replay) error {
 
 // startBoot writes the boot record, in a new segment if the last one is closed.
 func (l *Log) startBoot(closed bool) error {
-	if closed {
+	if closed { // a crash came between an end record and the creation of the next segment
 		if err := l.addSegment(l.table.checkpoint(l.lowSeq), 0); err != nil {
 			return err
 		}
@@ -112,17 +125,17 @@ func (l *Log) startBoot(closed bool) error {
 	l.begin()
 	l.finish(start, typeBoot)
 	if hard := l.clampedHardState(); hard != l.table.hard {
-		l.opts.Logger.Warn("adjusted the commit index to lie within the recovered Raft log", "was",
-			l.table.hard.commit,
-			"is", hard.commit)
+		l.opts.Logger.Warn("adjusted the commit index to lie within the recovered Raft log",
+			"was", l.table.hard.commit, "is", hard.commit)
 		if err := l.add(&change{typ: typeHardState, hard: hard}); err != nil {
 			return err
 		}
 	}
+	// The boot number must be durable before it is used, or a later start could repeat it.
 	if err := l.flush(true); err != nil {
 		return err
 	}
-	if err := l.mark(); err != nil {
+	if err := l.writeMark(); err != nil {
 		return err
 	}
 	l.publish()
@@ -136,7 +149,7 @@ func (l *Log) startBoot(closed bool) error {
 // committed entries.
 func (l *Log) clampedHardState() hardState {
 	h := l.table.hard
-	if h != (hardState{}) {
+	if h != (hardState{}) { // Log.HardState must keep returning nil for a log without one
 		h.commit = min(max(h.commit, l.table.snapshot.index), l.table.last().index)
 	}
 	return h
@@ -153,8 +166,8 @@ func removeLeftovers(opts Options, keep []string) error {
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		if !strings.HasSuffix(name, tempSuffix) && !strings.HasSuffix(name, freeSuffix) ||
-			slices.Contains(keep, name) {
+		leftover := strings.HasSuffix(name, tempSuffix) || strings.HasSuffix(name, freeSuffix)
+		if !leftover || slices.Contains(keep, name) {
 			continue
 		}
 		path := opts.FS.PathJoin(opts.Dir, name)

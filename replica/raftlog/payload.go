@@ -4,12 +4,22 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/kvorum/kvorum/internal/util/varint"
-	"github.com/kvorum/kvorum/replica/group"
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/kvorum/kvorum/internal/util/varint"
 )
 
-func memberID(n uint64) group.MemberID { return group.MemberID(n) }
+// This file encodes the payload of each record type; doc.go lists the fields. A decoder returns
+// false for a payload that is truncated or has extra bytes.
+
+const (
+	// maxControlPayloadBytes bounds the payload of a hardstate, snapshot or truncate record. Each
+	// has at most three varints, and is padded to a multiple of recordAlign.
+	maxControlPayloadBytes = 32
+	// maxEntryHeaderBytes is the maximum overhead that appendEntry adds to an entry's data.
+	maxEntryHeaderBytes = 2*binary.MaxVarintLen64 + 1
+	maxEntryDataBytes   = maxPayloadBytes - maxEntryHeaderBytes
+)
 
 // hardState is Raft's term, vote and commit index. They are always written as one record (invariant
 // R7).
@@ -28,8 +38,8 @@ type checkpoint struct {
 	hard     hardState
 	snapshot entryID // the last snapshot record
 	floor    entryID // the entry before the first one
-	last     entryID
-	lowSeq   uint64 // the oldest segment that still belongs to the log
+	last     entryID // equals floor in a log without entries
+	lowSeq   uint64  // the oldest segment that still belongs to the log
 }
 
 func (c checkpoint) append(b []byte) []byte {
@@ -65,15 +75,18 @@ func decodeHardState(b []byte) (hardState, bool) {
 	return h, d.Done()
 }
 
-// restart is the payload of a snapshot record. keep is set if the log contained the snapshot's
-// entry, so the entries above it are retained. It is stored because a replay that starts in a later
-// segment could not recompute it.
-type restart struct {
+// snapshotRecord is the payload of a snapshot record. keep is set if the log contained the
+// snapshot's entry, so the entries above it are retained. It is stored because a replay that starts
+// in a later segment could not recompute it.
+type snapshotRecord struct {
 	at   entryID
 	keep bool
 }
 
-func (s restart) append(b []byte) []byte {
+// drops reports whether the snapshot removes the entry at index, which must not be its own.
+func (s snapshotRecord) drops(index uint64) bool { return index < s.at.index || !s.keep }
+
+func (s snapshotRecord) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, s.at.index)
 	b = binary.AppendUvarint(b, s.at.term)
 	if s.keep {
@@ -82,9 +95,9 @@ func (s restart) append(b []byte) []byte {
 	return append(b, 0)
 }
 
-func decodeRestart(b []byte) (restart, bool) {
+func decodeSnapshot(b []byte) (snapshotRecord, bool) {
 	d := varint.Decoder{Rest: b}
-	s := restart{at: entryID{d.Uint(), d.Uint()}}
+	s := snapshotRecord{at: entryID{d.Uint(), d.Uint()}}
 	keep := d.Uint()
 	s.keep = keep == 1
 	return s, d.Done() && keep <= 1
@@ -110,9 +123,6 @@ func decodeTruncation(b []byte) (truncation, bool) {
 	return t, d.Done()
 }
 
-// entryHeaderMax is the maximum overhead that appendEntry adds to an entry's data.
-const entryHeaderMax = 2*binary.MaxVarintLen64 + 1
-
 func appendEntry(b []byte, e *raftpb.Entry) []byte {
 	b = binary.AppendUvarint(b, e.GetIndex())
 	b = binary.AppendUvarint(b, e.GetTerm())
@@ -130,10 +140,12 @@ type entryHead struct {
 func decodeEntry(b []byte) (entryHead, bool) {
 	d := varint.Decoder{Rest: b}
 	h := entryHead{entryID: entryID{d.Uint(), d.Uint()}}
+	// The type byte must follow, and Raft has no entry 0.
 	if d.Bad || len(d.Rest) == 0 || h.index == 0 {
 		return entryHead{}, false
 	}
-	h.typ, h.data = d.Rest[0], d.Rest[1:]
+	h.typ = d.Rest[0]
+	h.data = d.Rest[1:]
 	return h, true
 }
 
@@ -147,13 +159,16 @@ type storedEntry struct {
 
 // set fills s from h and returns the entry, which shares h.data.
 func (s *storedEntry) set(h entryHead) *raftpb.Entry {
-	s.at, s.typ = h.entryID, raftpb.EntryType(h.typ)
-	s.Index, s.Term = &s.at.index, &s.at.term
+	s.at = h.entryID
+	s.typ = raftpb.EntryType(h.typ)
+	s.Index = &s.at.index
+	s.Term = &s.at.term
+	// The record does not distinguish an unset field from its zero value, so both stay unset.
 	if s.typ != raftpb.EntryNormal {
 		s.Type = &s.typ
 	}
 	if len(h.data) > 0 {
-		s.Data = slices.Clip(h.data)
+		s.Data = slices.Clip(h.data) // an append must not overwrite the next record in the buffer
 	}
 	return &s.Entry
 }

@@ -14,16 +14,17 @@ const (
 	preallocSyncBytes = 4 << 20
 )
 
-// preallocator incrementally zero-fills the file for the next segment.
+// preallocator incrementally zero-fills the file for the next segment, so that the Append that
+// starts that segment does not have to. It belongs to the appending goroutine.
 type preallocator struct {
-	file    vfs.File // nil before filling starts and once ready
-	path    string
-	written int64
-	synced  int64
-	ready   bool // fully zeroed and synced
+	file         vfs.File // nil before filling starts and once ready
+	path         string
+	writtenBytes int64 // bytes that have been zeroed
+	syncedBytes  int64 // Invariant: syncedBytes <= writtenBytes
+	ready        bool  // fully zeroed and synced
 
-	// full records the log's position when preallocation last ran out of disk space.
-	full struct {
+	// lastNoSpace records the log's position when preallocation last ran out of disk space.
+	lastNoSpace struct {
 		seq       uint64
 		usedBytes int64
 	}
@@ -43,21 +44,29 @@ func (l *Log) Prepare() error {
 	if l.broken != nil {
 		return fmt.Errorf("prepare: %w", l.broken)
 	}
-	s, size := l.current(), l.opts.SegmentSizeBytes
-	if len(l.free) > 0 || l.prealloc.ready || s.usedBytes < s.sizeBytes/2 {
+	s := l.current()
+	size := l.opts.SegmentSizeBytes
+	haveFile := len(l.free) > 0 || l.prealloc.ready
+	bytesPastHalf := s.usedBytes - s.sizeBytes/2
+	if haveFile || bytesPastHalf < 0 {
 		return nil
 	}
-	if f := l.prealloc.full; f.seq == s.seq && s.usedBytes < f.usedBytes+size/noSpaceRetryDivisor {
+	full := l.prealloc.lastNoSpace
+	recentlyFull := full.seq == s.seq && s.usedBytes < full.usedBytes+size/noSpaceRetryDivisor
+	if recentlyFull {
 		return nil
 	}
-	want := min(2*(s.usedBytes-s.sizeBytes/2)+zeroChunkBytes, size)
+	// Twice the rate fills a whole file during the second half of the segment. The extra chunk
+	// makes it ready shortly before it is needed.
+	want := min(2*bytesPastHalf+zeroChunkBytes, size)
 	err := l.prealloc.fill(l.opts, want, size)
 	if vfs.IsNoSpaceError(err) {
 		l.opts.Logger.Warn("not enough disk space to preallocate the next Raft log segment; free "+
 			"up space, or the member will exit when the current segment is full",
 			"file", l.prealloc.path, "bytes", size, "left-bytes", s.sizeBytes-s.usedBytes)
 		err = l.prealloc.discard(l.opts)
-		l.prealloc.full.seq, l.prealloc.full.usedBytes = s.seq, s.usedBytes
+		l.prealloc.lastNoSpace.seq = s.seq
+		l.prealloc.lastNoSpace.usedBytes = s.usedBytes
 	}
 	if err != nil {
 		return l.fail("preallocate segment "+l.prealloc.path, err)
@@ -65,49 +74,63 @@ func (l *Log) Prepare() error {
 	return nil
 }
 
-func (a *preallocator) fill(opts Options, want, size int64) (err error) {
-	if a.file == nil {
-		a.path = opts.FS.PathJoin(opts.Dir, preallocName)
-		if a.file, err = opts.FS.OpenReadWrite(a.path, diskCategory); err != nil {
+// fill zeroes the file up to offset want. The file is ready once that reaches size.
+func (p *preallocator) fill(opts Options, want, size int64) error {
+	if p.file == nil {
+		p.path = opts.FS.PathJoin(opts.Dir, preallocName)
+		f, err := opts.FS.OpenReadWrite(p.path, diskCategory)
+		if err != nil {
 			return err
 		}
+		p.file = f
 	}
-	if a.written < want {
-		if err := writeZeros(a.file, a.written, want); err != nil {
+	if p.writtenBytes < want {
+		if err := writeZeros(p.file, p.writtenBytes, want); err != nil {
 			return err
 		}
-		a.written = want
+		p.writtenBytes = want
 	}
-	if a.written < size && a.written-a.synced < preallocSyncBytes {
+	syncDue := p.writtenBytes >= size || p.writtenBytes-p.syncedBytes >= preallocSyncBytes
+	if !syncDue {
 		return nil
 	}
-	if err := a.file.Sync(); err != nil {
+	if err := p.file.Sync(); err != nil {
 		return err
 	}
-	if a.synced = a.written; a.synced < size {
+	p.syncedBytes = p.writtenBytes
+	if p.syncedBytes < size {
 		return nil
 	}
-	f := a.file
-	a.file, a.ready = nil, true
-	return f.Close()
+	f := p.file
+	p.file = nil
+	if err := f.Close(); err != nil {
+		return err
+	}
+	p.ready = true
+	return nil
 }
 
 // discard removes the partial file, so that other writers can use its disk space.
-func (a *preallocator) discard(opts Options) error {
-	f, path := a.file, a.path
-	*a = preallocator{path: path}
-	if f == nil { // the file could not even be created
+func (p *preallocator) discard(opts Options) error {
+	f := p.file
+	path := p.path
+	*p = preallocator{path: path}
+	if f == nil {
+		// The file could not be created, or its Close failed. In the second case it stays, and the
+		// next fill starts over in it.
 		return nil
 	}
-	return errors.Join(f.Close(), opts.FS.Remove(path))
+	closeErr := f.Close()
+	removeErr := opts.FS.Remove(path)
+	return errors.Join(closeErr, removeErr)
 }
 
 // take hands over the preallocated file and returns its path, or false if it is not ready.
-func (a *preallocator) take() (string, bool) {
-	if !a.ready {
+func (p *preallocator) take() (string, bool) {
+	if !p.ready {
 		return "", false
 	}
-	path := a.path
-	*a = preallocator{}
+	path := p.path
+	*p = preallocator{}
 	return path, true
 }

@@ -128,7 +128,8 @@ func randomOperations(t *testing.T, rng *rand.Rand, n int, opts Options, cut fun
 		}
 		if rng.IntN(3) == 0 {
 			upTo := rng.Uint64N(m.last() + 1)
-			if l.Forget(group.Index(upTo)); len(l.table.recent) > 1 &&
+			l.Forget(group.Index(upTo))
+			if len(l.table.recent) > 1 &&
 				l.table.recent[0].GetIndex() <= upTo {
 				t.Fatalf("entry %d is still cached after Forget(%d)",
 					l.table.recent[0].GetIndex(), upTo)

@@ -14,16 +14,16 @@ type replay struct {
 
 	identity *Identity // if nil, adopted from the first segment
 	table    table
-	boot     uint64
-	lowSeq   uint64
-	started  bool // the first checkpoint has been read
+	boot     uint64 // of the last accepted record
+	lowSeq   uint64 // the oldest segment that the log needs, according to the records so far
+	started  bool   // the first checkpoint has been read
 
 	// These fields describe the segment being replayed, and the last segment once replay is
 	// complete.
 	path string
 	seq  uint64
 	head segmentHeader
-	data []byte
+	data []byte // the whole segment; its memory is reused for the next one
 	tail tail
 }
 
@@ -38,17 +38,22 @@ func (r *replay) run(
 		if i > 0 && file.seq != r.seq+1 {
 			return file.missingBefore(r.fs)
 		}
-		r.seq, r.path = file.seq, file.path
+		r.seq = file.seq
+		r.path = file.path
 		f, err := open(r.path)
 		if err != nil {
 			return fmt.Errorf("open segment %s: %w", r.path, err)
 		}
-		if err := r.segment(f, i+1 < len(files)); err != nil {
-			_ = f.Close()
+		followed := i+1 < len(files)
+		if err := r.replaySegment(f, followed); err != nil {
+			_ = f.Close() // nothing was written
 			return err
 		}
 		s := &segment{
-			seq: r.seq, path: r.path, file: f, sizeBytes: r.head.sizeBytes,
+			seq:       r.seq,
+			path:      r.path,
+			file:      f,
+			sizeBytes: r.head.sizeBytes,
 			usedBytes: r.tail.offset,
 			seed:      salt(r.head.identity, r.seq),
 		}
@@ -59,8 +64,8 @@ func (r *replay) run(
 	return r.finish(files)
 }
 
-// segment replays one segment. followed is set if a later segment exists.
-func (r *replay) segment(f vfs.File, followed bool) error {
+// replaySegment replays one segment. followed is set if a later segment exists.
+func (r *replay) replaySegment(f vfs.File, followed bool) error {
 	var err error
 	r.head, r.data, err = readSegment(f, r.path, r.seq, r.identity, r.data)
 	if err != nil {
@@ -70,10 +75,12 @@ func (r *replay) segment(f vfs.File, followed bool) error {
 		id := r.head.identity
 		r.identity = &id
 	}
-	r.tail, err = scanSegment(r.path, r.data, salt(*r.identity, r.seq), r.boot, followed, r.record)
+	seed := salt(*r.identity, r.seq)
+	r.tail, err = scanSegment(r.path, r.data, seed, r.boot, followed, r.applyRecord)
 	if err != nil {
 		return err
 	}
+	// A segment gets its name only after its checkpoint is durable, so this is no torn write.
 	if r.tail.offset == segmentHeaderSize {
 		return corruptionError(r.path, segmentHeaderSize, "no valid checkpoint record")
 	}
@@ -82,45 +89,48 @@ func (r *replay) segment(f vfs.File, followed bool) error {
 
 // finish runs the checks that require the whole log.
 func (r *replay) finish(files []segmentFile) error {
+	// The first checkpoint may name older segments, as long as a later record has released them.
 	if files[0].seq > r.lowSeq {
 		return files[0].missingBefore(r.fs)
 	}
-	if t := &r.table; t.floor.index < t.base.index {
-		return corruptionError(r.path, r.tail.offset, "entries %d to %d are missing", t.floor.index+
-			1,
-			t.base.index)
+	// Likewise, later records must have dropped or replaced the entries of those segments.
+	t := &r.table
+	if t.floor.index < t.base.index {
+		return corruptionError(r.path, r.tail.offset, "entries %d to %d are missing",
+			t.floor.index+1, t.base.index)
 	}
 	return nil
 }
 
-// record applies a record whose checksum is valid. A record that cannot be applied indicates a bug
-// in the writer or corruption that the checksum missed.
-func (r *replay) record(rec record) error {
-	if (rec.offset == segmentHeaderSize) != (rec.typ == typeCheckpoint) {
+// applyRecord applies a record whose checksum is valid. A record that cannot be applied indicates a
+// bug in the writer or corruption that the checksum missed.
+func (r *replay) applyRecord(rec record) error {
+	// A segment starts with a checkpoint, and has no other.
+	isFirst := rec.offset == segmentHeaderSize
+	if isFirst != (rec.typ == typeCheckpoint) {
 		return corruptionError(r.path, rec.offset, "unexpected %v record", rec.typ)
 	}
 	info := Record{
 		Segment: r.path, Offset: rec.offset, Bytes: rec.end() - rec.offset, Type: rec.typ.String(),
 		Boot: rec.boot, Identity: r.head.identity,
 	}
-	ok := true
+	var ok bool
 	switch rec.typ {
 	case typeCheckpoint:
-		ok = r.checkpoint(rec, &info)
+		ok = r.applyCheckpoint(rec, &info)
 	case typeEntry:
-		ok = r.entry(rec, &info)
+		ok = r.applyEntry(rec, &info)
 	case typeHardState:
 		r.table.hard, ok = decodeHardState(rec.payload)
-		info.Term, info.Vote, info.Commit = r.table.hard.term, r.table.hard.vote,
-			r.table.hard.commit
+		info.setHardState(r.table.hard)
 	case typeSnapshot:
-		ok = r.restart(rec, &info)
+		ok = r.applySnapshot(rec, &info)
 	case typeTruncate:
-		ok = r.truncate(rec, &info)
+		ok = r.applyTruncation(rec, &info)
 	case typeBoot, typeMark, typeEnd:
 		ok = len(rec.payload) == 0
 	default:
-		ok = false
+		ok = false // a new record type requires a new format version
 	}
 	if !ok {
 		return corruptionError(r.path, rec.offset,
@@ -133,56 +143,82 @@ func (r *replay) record(rec record) error {
 	return nil
 }
 
-// checkpoint initializes the state from the first segment's checkpoint, and verifies each later
-// checkpoint against the state replayed so far.
-func (r *replay) checkpoint(rec record, info *Record) bool {
+// The following methods each apply one type of record, and describe it in info. They return false
+// if the record is malformed or cannot follow the state replayed so far.
+
+// applyCheckpoint initializes the state from the first segment's checkpoint, and verifies each
+// later checkpoint against the state replayed so far.
+func (r *replay) applyCheckpoint(rec record, info *Record) bool {
 	c, ok := decodeCheckpoint(rec.payload)
-	info.Term, info.Vote, info.Commit = c.hard.term, c.hard.vote, c.hard.commit
-	info.Index, info.LastTerm = c.last.index, c.last.term
-	t := &r.table
-	if !r.started {
-		r.started = true
-		t.hard, t.snapshot, t.floor, t.base = c.hard, c.snapshot, c.floor, c.last
-		r.lowSeq = c.lowSeq
-		return ok && c.last.index >= c.floor.index &&
-			(c.last.index > c.floor.index || c.last == c.floor) && c.lowSeq <= r.seq
+	if !ok {
+		return false
 	}
-	want := t.checkpoint(r.lowSeq)
+	info.setHardState(c.hard)
+	info.Index = c.last.index
+	info.LastTerm = c.last.term
+	if !r.started {
+		return r.startAt(c)
+	}
+	want := r.table.checkpoint(r.lowSeq)
+	// The last entry can be in a deleted segment, and its term is then unknown; see table.base.
 	if want.last.term == 0 {
 		want.last.term = c.last.term
 	}
-	return ok && c == want
+	return c == want
 }
 
-func (r *replay) entry(rec record, info *Record) bool {
+// startAt adopts the checkpoint of the oldest segment. The entries up to c.last were in segments
+// that no longer exist, so the table's locations start after it.
+func (r *replay) startAt(c checkpoint) bool {
+	r.started = true
+	r.table.hard = c.hard
+	r.table.snapshot = c.snapshot
+	r.table.floor = c.floor
+	r.table.base = c.last
+	r.lowSeq = c.lowSeq
+	validRange := c.last.index > c.floor.index || c.last == c.floor
+	return validRange && c.lowSeq <= r.seq
+}
+
+func (r *replay) applyEntry(rec record, info *Record) bool {
 	h, ok := decodeEntry(rec.payload)
-	info.Index, info.Term, info.Data = h.index, h.term, h.data
+	info.Index = h.index
+	info.Term = h.term
+	info.Data = h.data
 	info.Config = h.typ != byte(raftpb.EntryNormal)
-	if !ok || h.index > r.table.last().index+1 {
+	leavesGap := h.index > r.table.last().index+1
+	if !ok || leavesGap {
 		return false
 	}
-	p := location{
+	loc := location{
 		seq: r.seq, offset: uint32(rec.offset), size: uint32(rec.end() - rec.offset), term: h.term,
 	}
-	r.table.put(h.index, p, nil)
+	r.table.put(h.index, loc, nil)
 	return true
 }
 
-func (r *replay) restart(rec record, info *Record) bool {
-	s, ok := decodeRestart(rec.payload)
-	info.Index, info.Term = s.at.index, s.at.term
-	if !ok || s.at.index < r.table.floor.index || s.keep && s.at.index > r.table.last().index {
+func (r *replay) applySnapshot(rec record, info *Record) bool {
+	s, ok := decodeSnapshot(rec.payload)
+	info.Index = s.at.index
+	info.Term = s.at.term
+	lowersFloor := s.at.index < r.table.floor.index
+	// The writer sets keep only if the log has the snapshot's entry.
+	lacksEntry := s.keep && s.at.index > r.table.last().index
+	if !ok || lowersFloor || lacksEntry {
 		return false
 	}
-	r.table.restart(s)
+	r.table.applySnapshot(s)
 	return true
 }
 
-func (r *replay) truncate(rec record, info *Record) bool {
+func (r *replay) applyTruncation(rec record, info *Record) bool {
 	t, ok := decodeTruncation(rec.payload)
-	info.Index, info.Term = t.floor.index, t.floor.term
-	if !ok || t.floor.index < r.table.floor.index || t.floor.index > r.table.last().index ||
-		t.lowSeq < r.lowSeq || t.lowSeq > r.seq {
+	info.Index = t.floor.index
+	info.Term = t.floor.term
+	floorInLog := r.table.floor.index <= t.floor.index && t.floor.index <= r.table.last().index
+	// A record neither revives a released segment nor releases its own.
+	segmentInLog := r.lowSeq <= t.lowSeq && t.lowSeq <= r.seq
+	if !ok || !floorInLog || !segmentInLog {
 		return false
 	}
 	r.table.raise(t.floor)

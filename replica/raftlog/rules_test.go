@@ -16,9 +16,9 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// TestR4NamesAreDurable checks that each rename and removal is followed by a sync of the
+// TestNamesAreDurable checks that each rename and removal is followed by a sync of the
 // directory before anything else is written.
-func TestR4NamesAreDurable(t *testing.T) {
+func TestNamesAreDurable(t *testing.T) {
 	pending := ""
 	seen := 0
 	check := errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -54,9 +54,9 @@ func TestR4NamesAreDurable(t *testing.T) {
 	}
 }
 
-// TestR5OverwriteBelowTheSnapshot overwrites entries at and below a snapshot record. The
+// TestOverwriteBelowTheSnapshot overwrites entries at and below a snapshot record. The
 // overwritten entries must not reappear, regardless of the segment in which replay starts.
-func TestR5OverwriteBelowTheSnapshot(t *testing.T) {
+func TestOverwriteBelowTheSnapshot(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	l := mustCreate(t, testOptions(fs), Snapshot{})
 	mustAppend(t, l, Batch{Entries: testEntries(1, 40, 1), Sync: true})
@@ -179,9 +179,9 @@ func TestBootNumbers(t *testing.T) {
 	}
 }
 
-// TestR7TermAndVoteAreOneRecord tears a hard state write at every byte. Term and vote must be both
+// TestTermAndVoteAreOneRecord tears a hard state write at every byte. Term and vote must be both
 // old or both new.
-func TestR7TermAndVoteAreOneRecord(t *testing.T) {
+func TestTermAndVoteAreOneRecord(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	l := mustCreate(t, testOptions(fs), Snapshot{})
 	mustAppend(t, l, Batch{HardState: testHardState(300, 7, 0), Sync: true})
@@ -290,7 +290,7 @@ func TestLimits(t *testing.T) {
 	l := mustCreate(t, testOptions(fs), Snapshot{})
 	huge := testEntries(1, 1, 1)
 	// The slice is never touched, so it uses no physical memory.
-	huge[0].Data = make([]byte, maxPayloadBytes-entryHeaderMax+1)
+	huge[0].Data = make([]byte, maxPayloadBytes-maxEntryHeaderBytes+1)
 	if err := l.Append(Batch{Entries: huge}); !errors.Is(err, ErrRefused) {
 		t.Fatal(err)
 	}
@@ -368,7 +368,8 @@ func TestNextSegmentIsPreallocated(t *testing.T) {
 		was, n := ready, len(l.segments)
 		mustAppend(t, l, Batch{Entries: testEntriesOf(i, data), Sync: true})
 		mustPrepare(t, l)
-		if ready = l.prealloc.ready; len(l.segments) > n && !was {
+		ready = l.prealloc.ready
+		if len(l.segments) > n && !was {
 			t.Fatalf("segment %d was not ready", len(l.segments))
 		}
 	}
@@ -445,7 +446,8 @@ func TestTruncateToTheLastEntry(t *testing.T) {
 // TestOverwriteOfTheBaseEntry replays an overwrite of the last entry of a deleted segment.
 func TestOverwriteOfTheBaseEntry(t *testing.T) {
 	table := table{floor: entryID{2, 1}, base: entryID{5, 1}, locs: make([]location, 2)}
-	if table.put(5, location{term: 2}, nil); table.last() != (entryID{5, 2}) {
+	table.put(5, location{term: 2}, nil)
+	if table.last() != (entryID{5, 2}) {
 		t.Errorf("the log ends at %v", table.last())
 	}
 }

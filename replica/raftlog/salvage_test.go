@@ -81,3 +81,26 @@ func FuzzSalvage(f *testing.F) {
 		}
 	})
 }
+
+// A record with a valid checksum and a malformed payload counts as unreadable. It must not be
+// applied with zero values, which would discard the entries before it.
+func TestSalvageSkipsMalformedRecord(t *testing.T) {
+	for _, typ := range []recordType{typeCheckpoint, typeEntry, typeHardState, typeSnapshot} {
+		s := &salvager{seq: 1, data: make([]byte, segmentHeaderSize)}
+		addRecord := func(typ recordType, payload []byte) {
+			start := len(s.data)
+			r := record{offset: int64(start), typ: typ}
+			s.data = append(beginRecord(s.data), payload...)
+			s.data = finishRecord(s.data, start, salt(s.opts.Identity, s.seq), r)
+		}
+		addRecord(typeEntry, []byte{1, 1, 0}) // index, term, type
+		addRecord(typ, nil)
+		s.scan()
+		if len(s.chain) != 1 {
+			t.Errorf("%v: the chain has %d entries, want 1", typ, len(s.chain))
+		}
+		if !s.skipped {
+			t.Errorf("%v: the record does not count as skipped", typ)
+		}
+	}
+}

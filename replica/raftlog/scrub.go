@@ -1,16 +1,12 @@
 package raftlog
 
 import (
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"io"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/kvorum/kvorum/internal/util/uncached"
-	"github.com/kvorum/kvorum/replica/group"
 )
 
 // errDropped ends the scrub of a segment that has been truncated since the scrub began.
@@ -20,19 +16,22 @@ var errDropped = errors.New("the segment is no longer part of the log")
 // segment is corrupt, unreadable or missing, and leaves the log usable. pace, unless nil, is called
 // with the size of each read. It may block, and its error ends the scrub.
 func (l *Log) Scrub(pace func(bytes int) error) error {
-	l.view.RLock()
+	l.viewMu.RLock()
 	segments := slices.Clone(l.segments)
-	l.view.RUnlock()
+	l.viewMu.RUnlock()
 	r := &uncached.Reader{FS: l.opts.FS, Pace: pace}
 	for _, s := range segments {
-		l.view.RLock()
+		l.viewMu.RLock()
 		end := s.usedBytes
-		l.view.RUnlock()
-		var path string
-		r.Reset(path)
+		l.viewMu.RUnlock()
+		// Records are only added, so the part before end is stable while the log is in use.
+		var path string // as of the last read, for the error
+		r.Reset("")     // discards the buffered part of the previous segment; Guard sets the path
+		// The lock is held for one read at a time, so that a paced scrub does not delay a
+		// truncation.
 		r.Guard = func(read func() error) error {
-			l.files.RLock()
-			defer l.files.RUnlock()
+			l.filesMu.RLock()
+			defer l.filesMu.RUnlock()
 			if s.file == nil {
 				return errDropped
 			}
@@ -40,26 +39,20 @@ func (l *Log) Scrub(pace func(bytes int) error) error {
 			r.Reset(path)
 			return read()
 		}
-		if at, err := s.verify(r, end); err != nil && !errors.Is(err, errDropped) {
-			return cmp.Or(r.Interrupted(), corruptionError(path, at, "%v", err))
+		at, err := s.verify(r, end)
+		if err == nil || errors.Is(err, errDropped) {
+			continue
 		}
+		if cause := r.Interrupted(); cause != nil {
+			return cause // an error from pace, or a lack of resources, is no corruption
+		}
+		return corruptionError(path, at, "%v", err)
 	}
 	return nil
 }
 
-// LastTruncated returns the last entry that the closed log in dir is known to have dropped.
-func LastTruncated(fs vfs.FS, dir string) (index group.Index) {
-	_ = Inspect(fs, dir, func(r Record) error { // Open reports any error
-		if r.Type == "truncate" {
-			index = group.Index(r.Index)
-		}
-		return nil
-	})
-	return index
-}
-
 // verify checks the header and the records before end, and returns the offset of the first problem.
-func (s *segment) verify(r io.ReaderAt, end int64) (at int64, err error) {
+func (s *segment) verify(r io.ReaderAt, end int64) (int64, error) {
 	b := make([]byte, segmentHeaderSize)
 	if _, err := r.ReadAt(b, 0); err != nil {
 		return 0, err
@@ -67,11 +60,14 @@ func (s *segment) verify(r io.ReaderAt, end int64) (at int64, err error) {
 	if _, ok := decodeSegmentHeader(b); !ok {
 		return 0, errors.New("segment header checksum mismatch")
 	}
-	for at = segmentHeaderSize; at < end; at += int64(len(b)) {
+	at := int64(segmentHeaderSize)
+	for ; at < end; at += int64(len(b)) {
 		if _, err := r.ReadAt(b[:recordHeaderSize], at); err != nil {
 			return at, err
 		}
-		payload := min(binary.LittleEndian.Uint32(b[4:]), maxPayloadBytes)
+		// The length is not verified yet, and must not cause a huge allocation. If the limits cut
+		// the record short, decodeRecord rejects it.
+		payload := min(binary.LittleEndian.Uint32(b[recordLengthAt:]), maxPayloadBytes)
 		size := int(min(recordBytes(int(payload)), end-at))
 		b = slices.Grow(b[:0], size)[:size]
 		if _, err := r.ReadAt(b, at); err != nil {
@@ -81,6 +77,6 @@ func (s *segment) verify(r io.ReaderAt, end int64) (at int64, err error) {
 			return at, errors.New("record does not match what was written")
 		}
 	}
-	_, err = r.ReadAt(b[:1], s.sizeBytes-1) // Open also rejects a truncated file
+	_, err := r.ReadAt(b[:1], s.sizeBytes-1) // Open also rejects a truncated file
 	return at, err
 }

@@ -12,7 +12,8 @@ import (
 
 const (
 	// A live segment has one of these suffixes; see Options.RenameSegments.
-	segmentSuffix, renamedSuffix = ".log", ".seg"
+	segmentSuffix = ".log"
+	renamedSuffix = ".seg"
 	// A truncated segment awaiting reuse under a new sequence number. Its contents are ignored.
 	freeSuffix = ".free"
 	tempSuffix = ".tmp" // a segment under construction; its contents are ignored
@@ -25,15 +26,21 @@ const (
 // diskCategory labels the writes for file systems that keep statistics.
 const diskCategory vfs.DiskWriteCategory = "raft-log"
 
-// segment is one open file of the log.
+// segment is one open file of the log. Only the appending goroutine modifies it.
 type segment struct {
 	seq       uint64
-	path      string
-	file      vfs.File
-	sizeBytes int64
-	usedBytes int64 // end of the last record
-	seed      uint32
+	seed      uint32 // the salt of its records
+	sizeBytes int64  // as in the header; never changes
 
+	// Log.filesMu guards path and file.
+	path string
+	file vfs.File // nil once the segment is closed
+
+	// usedBytes is the end of the last record, not counting a mark. Log.viewMu guards it.
+	// Invariant: until the end record is written, endRecordBytes more fit into sizeBytes.
+	usedBytes int64
+
+	// Readers do not access these fields.
 	out    io.WriterAt // destination of writes; nil until the first write
 	writer Writer      // same as out if opened by Options.OpenWriter, otherwise nil
 }
@@ -49,26 +56,31 @@ func (s *segment) writeAt(opts *Options, b []byte, offset int64) error {
 	return err
 }
 
+// openWriter chooses the destination of writes; see Options.OpenWriter.
 func (s *segment) openWriter(opts *Options) error {
-	s.out = s.file
+	// A Writer rounds the end of a write up, which would extend a file of another size.
 	if opts.OpenWriter == nil || s.sizeBytes%WriteAlign != 0 {
+		s.out = s.file
 		return nil
 	}
 	w, err := opts.OpenWriter(s.path)
 	if errors.Is(err, errors.ErrUnsupported) {
+		s.out = s.file
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	s.out, s.writer = w, w
+	s.out = w
+	s.writer = w
 	return nil
 }
 
 // closeWriter closes the write handle once the segment is complete.
 func (s *segment) closeWriter() error {
 	w := s.writer
-	s.out, s.writer = nil, nil
+	s.out = nil
+	s.writer = nil
 	if w == nil {
 		return nil
 	}
@@ -77,9 +89,10 @@ func (s *segment) closeWriter() error {
 
 // close releases the segment's handles.
 func (s *segment) close() error {
-	err := errors.Join(s.closeWriter(), s.file.Close())
+	writerErr := s.closeWriter()
+	fileErr := s.file.Close()
 	s.file = nil
-	return err
+	return errors.Join(writerErr, fileErr)
 }
 
 // blank is a read-only block of zeros for filling new segments.
@@ -100,7 +113,7 @@ func writeZeros(f vfs.File, from, to int64) error {
 // makeSegment creates a segment that begins with content. The file is filled and synced under a
 // temporary name and then renamed, so a crash leaves either the complete segment or none.
 func (l *Log) makeSegment(seq uint64, sizeBytes int64, content []byte) (*segment, error) {
-	temp, err := l.blankFile(seq, sizeBytes)
+	temp, err := l.takeBlankFile(seq, sizeBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +121,7 @@ func (l *Log) makeSegment(seq uint64, sizeBytes int64, content []byte) (*segment
 		return nil, err
 	}
 	path := l.opts.FS.PathJoin(l.opts.Dir, segmentName(seq))
-	if l.renamed {
+	if l.hasStub {
 		path = renamedPath(path)
 	}
 	if err := durable.Rename(l.opts.FS, temp, path); err != nil {
@@ -124,16 +137,18 @@ func (l *Log) makeSegment(seq uint64, sizeBytes int64, content []byte) (*segment
 	}, nil
 }
 
-// blankFile returns the temporary path for a new segment. In order of preference, that is a
-// recycled file, the preallocated file, or a file that does not exist yet.
-func (l *Log) blankFile(seq uint64, sizeBytes int64) (string, error) {
-	fs, dir := l.opts.FS, l.opts.Dir
+// takeBlankFile claims a file for a new segment, and returns its temporary path. In order of
+// preference, that is a recycled file, the preallocated file, or one that does not exist yet.
+func (l *Log) takeBlankFile(seq uint64, sizeBytes int64) (string, error) {
+	fs := l.opts.FS
+	dir := l.opts.Dir
 	temp := fs.PathJoin(dir, fmt.Sprintf("%016x%s", seq, tempSuffix))
-	if sizeBytes != l.opts.SegmentSizeBytes {
+	if sizeBytes != l.opts.SegmentSizeBytes { // the spare files are too small for a large entry
 		return temp, nil
 	}
 	if len(l.free) == 0 {
-		if path, ok := l.prealloc.take(); ok {
+		path, ready := l.prealloc.take()
+		if ready {
 			return path, nil
 		}
 		return temp, nil
@@ -153,25 +168,27 @@ func (l *Log) fillFile(path string, sizeBytes int64, content []byte) error {
 	if err != nil {
 		return fmt.Errorf("create segment %s: %w", path, err)
 	}
-	err = func() error {
-		info, err := f.Stat()
-		if err != nil {
-			return err
-		}
-		if _, err := f.WriteAt(content, 0); err != nil {
-			return err
-		}
-		if err := writeZeros(f, max(int64(len(content)), info.Size()), sizeBytes); err != nil {
-			return err
-		}
-		return f.Sync()
-	}()
-	if err != nil {
-		_ = f.Close()
+	if err := fillAndSync(f, sizeBytes, content); err != nil {
+		_ = f.Close() // the first error is the cause
 		return fmt.Errorf("prepare segment %s of %d bytes: %w", path, sizeBytes, err)
 	}
 	if err := f.Close(); err != nil {
 		return fmt.Errorf("close segment %s: %w", path, err)
 	}
 	return nil
+}
+
+func fillAndSync(f vfs.File, sizeBytes int64, content []byte) error {
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	if _, err := f.WriteAt(content, 0); err != nil {
+		return err
+	}
+	// The existing bytes of a recycled file stay, because the new salt invalidates its records.
+	if err := writeZeros(f, max(int64(len(content)), info.Size()), sizeBytes); err != nil {
+		return err
+	}
+	return f.Sync()
 }

@@ -2,20 +2,18 @@ package raftlog
 
 import (
 	"fmt"
-	"io"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 // HardState returns a copy of the last appended hard state, or nil if there is none.
 func (l *Log) HardState() *raftpb.HardState {
-	l.view.RLock()
-	defer l.view.RUnlock()
+	l.viewMu.RLock()
+	defer l.viewMu.RUnlock()
 	h := l.table.hard
 	if h == (hardState{}) {
 		return nil
@@ -25,8 +23,8 @@ func (l *Log) HardState() *raftpb.HardState {
 
 // Snapshot returns the last snapshot record.
 func (l *Log) Snapshot() Snapshot {
-	l.view.RLock()
-	defer l.view.RUnlock()
+	l.viewMu.RLock()
+	defer l.viewMu.RUnlock()
 	return Snapshot{
 		Index: group.Index(l.table.snapshot.index), Term: group.Term(l.table.snapshot.term),
 	}
@@ -34,23 +32,23 @@ func (l *Log) Snapshot() Snapshot {
 
 // FirstIndex returns the index of the first available entry, or LastIndex+1 if the log is empty.
 func (l *Log) FirstIndex() (uint64, error) {
-	l.view.RLock()
-	defer l.view.RUnlock()
+	l.viewMu.RLock()
+	defer l.viewMu.RUnlock()
 	return l.table.floor.index + 1, nil
 }
 
 // LastIndex returns the index of the last entry, or FirstIndex-1 if the log is empty.
 func (l *Log) LastIndex() (uint64, error) {
-	l.view.RLock()
-	defer l.view.RUnlock()
+	l.viewMu.RLock()
+	defer l.viewMu.RUnlock()
 	return l.table.last().index, nil
 }
 
 // Term returns the term of entry i, which must be in the range [FirstIndex-1, LastIndex]. It
 // returns raft.ErrCompacted for a lower index and raft.ErrUnavailable for a higher one.
 func (l *Log) Term(i uint64) (uint64, error) {
-	l.view.RLock()
-	defer l.view.RUnlock()
+	l.viewMu.RLock()
+	defer l.viewMu.RUnlock()
 	if term, ok := l.table.term(i); ok {
 		return term, nil
 	}
@@ -64,35 +62,39 @@ func (l *Log) Term(i uint64) (uint64, error) {
 // at least one entry is returned if the range is not empty. The caller owns the slice but must not
 // modify the entries.
 //
-// Entries returns raft.ErrCompacted if lo < FirstIndex, raft.ErrUnavailable if hi > LastIndex+1,
-// and ErrDamaged if an entry is corrupt or unreadable.
+// Entries returns raft.ErrCompacted if lo < FirstIndex, raft.ErrUnavailable if hi > LastIndex+1 or
+// lo > hi, ErrDamaged if an entry is corrupt or unreadable, and ErrClosed after Close.
 func (l *Log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
-	l.files.RLock()
-	defer l.files.RUnlock()
-	old, files, recent, err := l.locate(lo, hi, maxSize)
+	// The files stay open while they are read, even if the log is truncated meanwhile.
+	l.filesMu.RLock()
+	defer l.filesMu.RUnlock()
+	old, segments, recent, err := l.locate(lo, hi, maxSize)
 	if err != nil {
 		return nil, err
 	}
 	out := make([]*raftpb.Entry, 0, len(old)+len(recent))
-	var size uint64
-	var read window
-	for i, p := range old {
-		if !read.has(files[i], p) {
-			if err := read.fill(files[i:], old[i:]); err != nil {
+	var size uint64 // as Raft computes it
+	var w window
+	for i, loc := range old {
+		index := lo + uint64(i)
+		if !w.has(segments[i], loc) {
+			if err := w.fill(segments[i:], old[i:]); err != nil {
 				return nil, err
 			}
 		}
-		e, err := files[i].decode(&read, p, lo+uint64(i))
+		e, err := w.takeEntry(loc, index)
 		if err != nil {
-			return nil, fmt.Errorf("read entry %d: %w", lo+uint64(i), err)
+			return nil, fmt.Errorf("read entry %d: %w", index, err)
 		}
-		if size += uint64(proto.Size(e)); size > maxSize && len(out) > 0 {
+		size += uint64(proto.Size(e))
+		if exceedsLimit(size, maxSize, len(out)) {
 			return out, nil
 		}
 		out = append(out, e)
 	}
 	for _, e := range recent {
-		if size += uint64(proto.Size(e)); size > maxSize && len(out) > 0 {
+		size += uint64(proto.Size(e))
+		if exceedsLimit(size, maxSize, len(out)) {
 			return out, nil
 		}
 		out = append(out, e)
@@ -100,15 +102,20 @@ func (l *Log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	return out, nil
 }
 
+// exceedsLimit reports whether an entry that brings the total to size must be omitted after count
+// earlier entries. The first entry is never omitted.
+func exceedsLimit(size, maxSize uint64, count int) bool { return size > maxSize && count > 0 }
+
 // locate splits [lo, hi) into the entries that must be read from disk, with their segments, and the
 // cached entries that follow them. The slices are copies and cover at least maxSize bytes, if the
-// range does.
+// range does, so that the caller can read from disk without holding viewMu.
 func (l *Log) locate(
 	lo, hi, maxSize uint64,
-) (old []location, files []*segment, recent []*raftpb.Entry, err error) {
-	l.view.RLock()
-	defer l.view.RUnlock()
-	if len(l.segments) == 0 || l.segments[0].file == nil {
+) (old []location, segments []*segment, recent []*raftpb.Entry, err error) {
+	l.viewMu.RLock()
+	defer l.viewMu.RUnlock()
+	closed := len(l.segments) == 0 || l.segments[0].file == nil
+	if closed {
 		return nil, nil, nil, fmt.Errorf("entries %d to %d: %w", lo, hi, ErrClosed)
 	}
 	t := &l.table
@@ -118,79 +125,20 @@ func (l *Log) locate(
 	if hi > t.last().index+1 || lo > hi {
 		return nil, nil, nil, raft.ErrUnavailable
 	}
-	recentFrom := t.last().index + 1 - uint64(len(t.recent))
-	var size uint64 // a lower bound on the size that Raft computes
+	recentFrom := t.last().index + 1 - uint64(len(t.recent)) // the first cached entry
+	// size is a lower bound on the size that Raft computes, so that no entry that fits is omitted.
+	var size uint64
 	i := lo
 	for ; i < min(hi, recentFrom) && size <= maxSize; i++ {
-		p := t.locs[i-t.base.index-1]
-		size += uint64(max(int(p.size)-recordHeaderSize-recordAlign-entryHeaderMax, 0))
-		old = append(old, p)
-		files = append(files, l.segments[p.seq-l.segments[0].seq])
+		loc := t.locationOf(i)
+		size += loc.minDataBytes()
+		old = append(old, loc)
+		segments = append(segments, l.segments[loc.seq-l.segments[0].seq])
 	}
 	for ; i < hi && size <= maxSize; i++ {
 		e := t.recent[i-recentFrom]
 		size += uint64(len(e.GetData()))
 		recent = append(recent, e)
 	}
-	return old, files, recent, nil
-}
-
-// windowBytes is the maximum size of a read that covers several entries. Reading small entries one
-// at a time takes about twenty times as long as decoding them, and blocks the leader's event loop.
-const windowBytes = 128 << 10
-
-// window is a contiguous part of a segment that has been read into memory.
-type window struct {
-	seg     *segment
-	from    int64
-	buf     []byte        // shared with the entries decoded from it
-	entries []storedEntry // preallocated for the entries not yet decoded
-}
-
-func (w *window) has(s *segment, p location) bool {
-	return w.seg == s && int64(p.offset) >= w.from &&
-		int64(p.offset)+int64(p.size) <= w.from+int64(len(w.buf))
-}
-
-// bytesOf returns the record at p, which must lie within the window.
-func (w *window) bytesOf(p location) []byte {
-	at := int64(p.offset) - w.from
-	return w.buf[at : at+int64(p.size)]
-}
-
-// fill reads the first of locs, along with the following records that lie within windowBytes in the
-// same segment.
-func (w *window) fill(files []*segment, locs []location) error {
-	s, first := files[0], locs[0]
-	n, end := 1, first.offset+first.size
-	for ; n < len(locs) && files[n] == s && locs[n].offset+locs[n].size <= first.offset+
-		windowBytes; n++ {
-		end = max(end, locs[n].offset+locs[n].size)
-	}
-	w.seg, w.from, w.buf = s, int64(first.offset), make([]byte, end-first.offset)
-	w.entries = make([]storedEntry, n)
-	n, err := diskerr.Reread(func() (int, error) { return s.file.ReadAt(w.buf, w.from) })
-	if err != nil && (err != io.EOF || n < len(w.buf)) { //nolint:errorlint // ReadAt's contract
-		return fmt.Errorf("%w: read %s at offset %d: %w", ErrDamaged, s.path, w.from, err)
-	}
-	return nil
-}
-
-// decode verifies and decodes the entry at p, which must lie within w.
-func (s *segment) decode(w *window, p location, index uint64) (*raftpb.Entry, error) {
-	r, ok := decodeRecord(w.bytesOf(p), s.seed, int64(p.offset))
-	if !ok || r.typ != typeEntry {
-		return nil, corruptionError(s.path, int64(p.offset),
-			"entry %d does not match what was written",
-			index)
-	}
-	h, ok := decodeEntry(r.payload)
-	if !ok || h.index != index || h.term != p.term {
-		return nil, corruptionError(s.path, int64(p.offset),
-			"entry %d does not match what was written",
-			index)
-	}
-	e := &w.entries[0]
-	w.entries = w.entries[1:]
-	return e.set(h), nil
+	return old, segments, recent, nil
 }

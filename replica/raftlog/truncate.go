@@ -3,6 +3,7 @@ package raftlog
 import (
 	"fmt"
 
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -17,12 +18,13 @@ func (l *Log) TruncateBelow(first group.Index) error {
 	if uint64(first) <= l.table.floor.index+1 {
 		return nil
 	}
-	term, ok := l.table.term(uint64(first) - 1)
+	floorIndex := uint64(first) - 1
+	term, ok := l.table.term(floorIndex)
 	if !ok {
 		return fmt.Errorf("truncate below %d: %w: the last entry is %d", first, ErrRefused,
 			l.table.last().index)
 	}
-	if err := l.truncate(entryID{uint64(first) - 1, term}); err != nil {
+	if err := l.truncate(entryID{floorIndex, term}); err != nil {
 		return l.fail(fmt.Sprintf("truncate below %d", first), err)
 	}
 	return nil
@@ -31,30 +33,41 @@ func (l *Log) TruncateBelow(first group.Index) error {
 // Forget evicts the entries up to index from the cache. They remain readable from disk. Call it
 // when the entries are unlikely to be read again. It is safe to call at any time.
 func (l *Log) Forget(index group.Index) {
-	l.view.Lock()
-	defer l.view.Unlock()
+	l.viewMu.Lock()
+	defer l.viewMu.Unlock()
 	l.table.evictThrough(uint64(index))
 }
 
+// truncate writes the record, then hides the entries from readers, and only then removes segments.
+// Neither a replay nor a reader can therefore need a segment that is gone.
 func (l *Log) truncate(floor entryID) error {
-	l.buf, l.pending = l.buf[:0], l.pending[:0]
-	if err := l.ensureSpace(32); err != nil {
+	l.buf = l.buf[:0]
+	l.pending = l.pending[:0]
+	if err := l.ensureSpace(maxControlPayloadBytes); err != nil {
 		return err
 	}
 	lowSeq := l.lowSeqAt(floor.index + 1)
+	if lowSeq < l.lowSeq { // replay would report the record as corruption
+		return assert.Failed("entry %d is in segment %d or a later one, not in %d",
+			floor.index+1, l.lowSeq, lowSeq)
+	}
 	start := len(l.buf)
 	l.begin()
 	l.buf = truncation{floor: floor, lowSeq: lowSeq}.append(l.buf)
 	l.finish(start, typeTruncate)
 	// Sync only if segments will be removed. Otherwise it is harmless if a crash undoes the
 	// truncation.
-	if err := l.flush(lowSeq > l.segments[0].seq); err != nil {
+	freesSegments := lowSeq > l.segments[0].seq
+	if err := l.flush(freesSegments); err != nil {
 		return err
 	}
 	l.lowSeq = lowSeq
-	l.view.Lock()
+	l.viewMu.Lock()
 	l.table.raise(floor)
-	l.view.Unlock()
+	if assert.Enabled() {
+		l.table.assertValid(lowSeq, l.current().seq)
+	}
+	l.viewMu.Unlock()
 	return l.dropSegments()
 }
 
@@ -64,19 +77,25 @@ func (l *Log) lowSeqAt(first uint64) uint64 {
 	if first > t.last().index {
 		return l.current().seq
 	}
-	return t.locs[first-t.base.index-1].seq
+	return t.locationOf(first).seq // later entries are never in an earlier segment
 }
 
 // dropSegments removes the segments below lowSeq, keeping some for reuse. It proceeds oldest first
 // and syncs the directory after each one, so that a crash never leaves a gap in the sequence.
 func (l *Log) dropSegments() error {
-	fs, dir := l.opts.FS, l.opts.Dir
+	fs := l.opts.FS
+	dir := l.opts.Dir
 	for l.segments[0].seq < l.lowSeq {
+		// If a crash lost the truncate record, Open would report the segment as missing.
+		if !l.isDurable() {
+			return l.notDurable("before a segment is removed")
+		}
 		s := l.segments[0]
 		if err := l.closeOldest(s); err != nil {
 			return err
 		}
-		if len(l.free) < maxFreeSegments && s.sizeBytes == l.opts.SegmentSizeBytes {
+		recycle := len(l.free) < maxFreeSegments && s.sizeBytes == l.opts.SegmentSizeBytes
+		if recycle {
 			name := fmt.Sprintf("%016x%s", s.seq, freeSuffix)
 			if err := fs.Rename(s.path, fs.PathJoin(dir, name)); err != nil {
 				return fmt.Errorf("recycle segment %s: %w", s.path, err)
@@ -94,11 +113,11 @@ func (l *Log) dropSegments() error {
 
 // closeOldest waits for reads in progress, then unlists and closes s, the oldest segment.
 func (l *Log) closeOldest(s *segment) error {
-	l.files.Lock()
-	defer l.files.Unlock()
-	l.view.Lock()
+	l.filesMu.Lock()
+	defer l.filesMu.Unlock()
+	l.viewMu.Lock()
 	l.segments = l.segments[1:]
-	l.view.Unlock()
+	l.viewMu.Unlock()
 	if err := s.close(); err != nil {
 		return fmt.Errorf("close segment %s: %w", s.path, err)
 	}

@@ -30,9 +30,11 @@ func TestInconsistentRecordsAreRejected(t *testing.T) {
 		{"entry after a gap", typeEntry, entry(11), false},
 		{"entry 0", typeEntry, entry(0), false},
 		{"entry without a type", typeEntry, entry(10)[:2], false},
-		{"snapshot", typeSnapshot, restart{at(9), true}.append(nil), true},
-		{"snapshot before the start", typeSnapshot, restart{at(4), false}.append(nil), false},
-		{"snapshot of a missing entry", typeSnapshot, restart{at(10), true}.append(nil), false},
+		{"snapshot", typeSnapshot, snapshotRecord{at(9), true}.append(nil), true},
+		{"snapshot before the start", typeSnapshot, snapshotRecord{at(4), false}.append(nil),
+			false},
+		{"snapshot of a missing entry", typeSnapshot, snapshotRecord{at(10), true}.append(nil),
+			false},
 		{"snapshot with an unknown flag", typeSnapshot, []byte{9, 1, 2}, false},
 		{"snapshot with a suffix", typeSnapshot, []byte{9, 1, 1, 0}, false},
 		{"truncation of nothing", typeTruncate, truncation{at(5), 2}.append(nil), true},
@@ -54,7 +56,8 @@ func TestInconsistentRecordsAreRejected(t *testing.T) {
 		if c.typ == typeCheckpoint {
 			rec.offset = segmentHeaderSize
 		}
-		if err := r.record(rec); c.valid && err != nil || !c.valid && !errors.Is(err, ErrDamaged) {
+		err := r.applyRecord(rec)
+		if (c.valid && err != nil) || (!c.valid && !errors.Is(err, ErrDamaged)) {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}
@@ -65,7 +68,7 @@ func TestCheckpointWithAnotherLastTermIsRejected(t *testing.T) {
 	for known, valid := range map[uint64]bool{0: true, 1: false, 2: true} {
 		r := replay{started: true, table: table{base: entryID{9, known}}}
 		rec := record{payload: checkpoint{last: entryID{9, 2}}.append(nil)}
-		if got := r.checkpoint(rec, new(Record)); got != valid {
+		if got := r.applyCheckpoint(rec, new(Record)); got != valid {
 			t.Errorf("after term %d: accepted %t", known, got)
 		}
 	}
@@ -95,7 +98,8 @@ func segmentOf(records ...record) []byte {
 	b := make([]byte, segmentHeaderSize)
 	for _, r := range records {
 		r.offset = int64(len(b))
-		if b = beginRecord(b); r.typ != 0 {
+		b = beginRecord(b)
+		if r.typ != 0 {
 			b = finishRecord(b, int(r.offset), 1, r)
 		}
 	}
@@ -123,7 +127,7 @@ func TestScanSegment(t *testing.T) {
 	} {
 		data := segmentOf(append([]record{boot(2)}, c.after...)...)
 		got, err := scanSegment("log", data, 1, 0, false, func(record) error { return nil })
-		if got.offset != second || got.dropped != c.dropped || (err != nil) != c.corrupt {
+		if got.offset != second || got.droppedRecords != c.dropped || (err != nil) != c.corrupt {
 			t.Errorf("%s: %+v, %v", name, got, err)
 		}
 	}
@@ -204,7 +208,24 @@ func TestHeaderOfAnotherFormatIsRejected(t *testing.T) {
 // TestTruncationSuppliesAnUnknownTerm replays a truncation up to an entry whose segment is gone.
 func TestTruncationSuppliesAnUnknownTerm(t *testing.T) {
 	replayed := table{floor: entryID{5, 1}, base: entryID{index: 9}}
-	if replayed.raise(entryID{9, 2}); replayed.last() != (entryID{9, 2}) {
+	replayed.raise(entryID{9, 2})
+	if replayed.last() != (entryID{9, 2}) {
 		t.Errorf("the last entry is %v", replayed.last())
 	}
+}
+
+// A snapshot that does not match the log drops all entries, so the next one must follow it.
+func TestGapAfterASnapshotIsRejected(t *testing.T) {
+	old := Batch{Entries: testEntries(1, 10, 1)}
+	gap := Batch{Snapshot: &Snapshot{Index: 5, Term: 2}, Entries: testEntries(9, 9, 2)}
+	l := mustCreate(t, testOptions(vfs.NewMem()), Snapshot{})
+	if err := l.Append(old, gap); !errors.Is(err, ErrRefused) {
+		t.Errorf("in one call: %v", err)
+	}
+	mustAppend(t, l, old)
+	if err := l.Append(gap); !errors.Is(err, ErrRefused) {
+		t.Errorf("in two calls: %v", err)
+	}
+	gap.Snapshot.Term = 1
+	mustAppend(t, l, gap)
 }

@@ -340,6 +340,10 @@ func (t *GRPC) SetPeer(id group.MemberID, urls []string) {
 
 // RemovePeer implements Transport.
 func (t *GRPC) RemovePeer(id group.MemberID) {
+	if id == t.cfg.Self {
+		t.requestRecheck(firstRecheckDelay)
+		return
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p := t.peers[id]; p != nil {

@@ -168,7 +168,7 @@ func TestQuickRestartIsReported(t *testing.T) {
 	})
 }
 
-func TestR34RunningPeerIsNotReported(t *testing.T) {
+func TestRunningPeerIsNotReported(t *testing.T) {
 	const roundTrip = 30 * time.Millisecond
 	for name, fault := range map[string]func(*watched){
 		"connections are dropped": func(w *watched) { w.out.drop(0, nil); w.in.drop(0, nil) },

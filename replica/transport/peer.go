@@ -40,6 +40,7 @@ type peer struct {
 	queue       []*raftpb.Message
 	bytes       int  // total size of queue
 	overflowed  bool // overflow was reported since the queue was last drained
+	recheck     bool // a frame is due even if queue is empty; see requestRecheck
 	goodURL     int  // index (mod len(urls)) of the last URL that accepted us
 	counts      PeerStatus
 	rpc         *connRef // used by Conn; nil before the first RPC and after a failure
@@ -188,6 +189,49 @@ func (p *peer) disconnected(err error, warn bool) {
 	}
 }
 
+// requestRecheck makes the connected peers check this member's admission again, and repeats that
+// with a growing delay. A peer checks only when a frame arrives, and a removed member has nothing
+// to send, so it would otherwise get no confirmation of its removal for removedLinger. The first
+// checks may pass, because a peer confirms only a removal that is on its disk.
+func (t *GRPC) requestRecheck(delay time.Duration) {
+	if delay > removedLinger {
+		return
+	}
+	time.AfterFunc(delay, func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		if t.closed {
+			return
+		}
+		for _, p := range t.peers {
+			p.mu.Lock()
+			p.recheck = true
+			p.mu.Unlock()
+			chans.Signal(p.wake)
+		}
+		t.requestRecheck(2 * delay)
+	})
+}
+
+// firstRecheckDelay is about the time that the peers need to flush a membership change.
+const firstRecheckDelay = 10 * time.Millisecond
+
+// sendRecheck sends a frame without messages, if requestRecheck has been called.
+func (p *peer) sendRecheck(s grpc.ClientStream) error {
+	p.mu.Lock()
+	due := p.recheck
+	p.recheck = false
+	p.mu.Unlock()
+	if !due {
+		return nil
+	}
+	frame, err := appendFrame(nil, nil)
+	if err != nil {
+		return err
+	}
+	return s.SendMsg(mem.SliceBuffer(frame))
+}
+
 // stream connects to the peer and sends queued messages until an error occurs. connected reports
 // whether the peer had accepted the stream.
 func (p *peer) stream(try int, live *liveness) (connected bool, err error) {
@@ -226,7 +270,11 @@ func (p *peer) stream(try int, live *liveness) (connected bool, err error) {
 	var msgs []*raftpb.Message
 	for {
 		msgs = p.drain(msgs)
-		if err := p.sendAll(s, msgs); err != nil {
+		err := p.sendAll(s, msgs)
+		if len(msgs) == 0 {
+			err = p.sendRecheck(s)
+		}
+		if err != nil {
 			return true, errors.Join(err, context.Cause(ctx))
 		}
 		select {

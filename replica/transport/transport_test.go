@@ -282,7 +282,7 @@ func TestSendToUnknownPeerIsReported(t *testing.T) {
 	})
 }
 
-func TestR24WrongClusterOrMemberIsRefused(t *testing.T) {
+func TestWrongClusterOrMemberIsRefused(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		self, to   group.MemberID
@@ -319,9 +319,9 @@ func TestR24WrongClusterOrMemberIsRefused(t *testing.T) {
 	}
 }
 
-// TestR24LostDiskIsDetectedOnIncomingConnection checks that Config.Sought is called. A member that
+// TestLostDiskIsDetectedOnIncomingConnection checks that Config.Sought is called. A member that
 // has lost its data may know no peers to dial, and so would never be rejected.
-func TestR24LostDiskIsDetectedOnIncomingConnection(t *testing.T) {
+func TestLostDiskIsDetectedOnIncomingConnection(t *testing.T) {
 	for _, sought := range []string{"", "old", "new"} {
 		synctest.Test(t, func(t *testing.T) {
 			w, two, one := newWires(), newRecorder(), newRecorder()

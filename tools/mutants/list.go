@@ -28,7 +28,7 @@ var mutants = []mutant{
 	{
 		name: "early-acknowledge", rule: "R2",
 		mistake: "writes are acknowledged before they are synced",
-		file:    "replica/raftlog/append.go",
+		file:    "replica/raftlog/write.go",
 		from:    "if err := s.file.SyncData(); err != nil {",
 		to:      "if err := error(nil); err != nil {",
 		pkg:     "replica/raftlog", tests: "TestCrashAtEveryFileOperation",
@@ -171,8 +171,12 @@ var mutants = []mutant{
 	{
 		name: "cut-middle", rule: "R9", mistake: "corruption in the middle of the log is " +
 			"truncated like a torn tail",
-		file: "replica/raftlog/scan.go", from: "if t.offset < t.proven {", to: "if false {",
-		pkg: "replica/raftlog", tests: "TestR9.*", outside: sim,
+		file: "replica/raftlog/scan.go", from: "if t.offset < t.provenTo {", to: "if false {",
+		pkg: "replica/raftlog",
+		tests: "TestEveryFlippedByteAfterCloseIsFound|" +
+			"TestEveryFlippedByteAfterKillIsFound|TestMiddleOfTheLogIsNeverCut|" +
+			"TestLastRecordIsFoundAfterZeros",
+		outside: sim,
 	},
 	{
 		name: "blind-compare", rule: "R10",
@@ -193,7 +197,10 @@ var mutants = []mutant{
 		mistake: "a leader serves reads before it has committed an entry of its own term",
 		file:    "replica/core/reads.go",
 		from:    "if now.Role != Leader || !now.CommittedInTerm ||", to: "if now.Role != Leader ||",
-		pkg: "replica/core", tests: "TestR13.*|TestR14.*|TestScenarios", outside: sim,
+		pkg: "replica/core",
+		tests: "TestFollowerReadWaitsForCommit|TestSingleVoterReadWaitsForCommit|" +
+			"TestFollowerReadCountsTowardQuorum|TestScenarios",
+		outside: sim,
 	},
 	{
 		name: "stale-reads", rule: "R14",
@@ -209,7 +216,9 @@ var mutants = []mutant{
 		file:    "internal/kv/watch/round.go",
 		from:    "if !s.hasUndelivered(c.response.Revision) {",
 		to:      "if true {",
-		pkg:     "internal/kv/watch", tests: "TestR15", outside: sim,
+		pkg:     "internal/kv/watch",
+		tests:   "TestProgressFollowsAllEarlierEvents",
+		outside: sim,
 	},
 	{
 		name: "skipped-revision", rule: "R17",
@@ -228,7 +237,8 @@ var mutants = []mutant{
 	{
 		name: "negative-start", rule: "R18", mistake: "a watch may start at a negative revision",
 		file: "internal/kv/watch/stream.go", from: "case spec.Start < 0:", to: "case false:",
-		pkg: "internal/kv/watch", tests: "TestR18.*",
+		pkg:   "internal/kv/watch",
+		tests: "TestStartRevisionIsValidated",
 	},
 	{
 		name: "lasting-lease", rule: "R20",
@@ -244,21 +254,29 @@ var mutants = []mutant{
 		file:    "internal/kv/lockqueue/waiter.go",
 		from:    "case len(own) == 0 || own[0].CreateRevision != w.Created:",
 		to:      "case len(own) > 1:",
-		pkg:     "internal/api/etcd", tests: "TestR21.*",
+		pkg:     "internal/api/etcd",
+		tests: "TestLockHasAFencingToken|TestLeaseIsCheckedAfterWaiting|" +
+			"TestLateCleanupKeepsTheLock|TestCleanupNeedsNoCredentials|" +
+			"TestCancellationKeepsAGrantedLock",
 	},
 	{
 		name: "open-lock", rule: "R21", mistake: "a lock waiter does not see earlier waiters",
-		file: "internal/kv/mvcc/order.go",
-		from: "req.MaxCreateRevision != 0 && create > req.MaxCreateRevision",
-		to:   "req.MaxCreateRevision != 0",
-		pkg:  "internal/api/etcd", tests: "TestR21.*", outside: hammer,
+		file: "internal/kv/mvcc/internal/read/options.go",
+		from: "f.maxCreate != 0 && m.create > f.maxCreate",
+		to:   "f.maxCreate != 0",
+		pkg:  "internal/api/etcd",
+		tests: "TestLockHasAFencingToken|TestLeaseIsCheckedAfterWaiting|" +
+			"TestLateCleanupKeepsTheLock|TestCleanupNeedsNoCredentials|" +
+			"TestCancellationKeepsAGrantedLock",
+		outside: hammer,
 	},
 	{
 		name: "allowed-by-default", rule: "R27",
 		mistake: "a request without an authorization rule is allowed",
 		file:    "internal/kv/command/operation.go", from: "return auth.ErrPermissionDenied",
-		to:  "return nil",
-		pkg: "internal/kv/auth", tests: "TestR27.*",
+		to:    "return nil",
+		pkg:   "internal/kv/auth",
+		tests: "TestEveryRequestHasARule|TestAllPartsOfARequest",
 	},
 	{
 		name: "endless-inbox", rule: "R28", mistake: "the queue of incoming peer messages is " +
@@ -271,21 +289,25 @@ var mutants = []mutant{
 	{
 		name: "revoked-passes", rule: "R29", mistake: "a revoked certificate is accepted",
 		file: "internal/util/tlsconfig/verify.go", from: "if o.CRLFile != \"\" {", to: "if false {",
-		pkg: "internal/util/tlsconfig", tests: "TestR29.*",
+		pkg:   "internal/util/tlsconfig",
+		tests: "TestRevocationHoldsInEveryConfiguration",
 	},
 	{
 		name: "blind-audit", rule: "R30", mistake: "the consistency check misses a divergent " +
 			"member",
 		file: "internal/server/corruptcheck/checker.go",
 		from: "			if other != h {", to: "			if other != h && id == 0 {",
-		pkg: "internal/server/corruptcheck", tests: "TestR30.*",
+		pkg:   "internal/server/corruptcheck",
+		tests: "TestOutliersDifferFromTheMajority|TestStatesAreComparedAtTheSameEntry",
 	},
 	{
 		name: "foreign-member", rule: "R24", mistake: "messages from another cluster's members " +
 			"are accepted",
 		file: "replica/transport/grpc.go", from: "; get(\"kvorum-cluster\") != want {",
 		to:  "; want == \"\" {",
-		pkg: "replica/transport", tests: "TestR24.*",
+		pkg: "replica/transport",
+		tests: "TestWrongClusterOrMemberIsRefused|" +
+			"TestLostDiskIsDetectedOnIncomingConnection",
 	},
 	{
 		name: "unchecked-txn", rule: "R37", mistake: "transactions are not checked against quotas",
@@ -310,7 +332,8 @@ var mutants = []mutant{
 		file:    "internal/migration/etcdfollow/run.go",
 		from:    "out.entries, out.sync);",
 		to:      "out.entries, false);",
-		pkg:     "internal/migration/etcdfollow", tests: "TestR40.*",
+		pkg:     "internal/migration/etcdfollow",
+		tests:   "TestWritesSurviveAPowerCut",
 	},
 	{
 		name: "unsynced-etcd-vote", rule: "R40",
@@ -318,7 +341,8 @@ var mutants = []mutant{
 		file:    "internal/migration/etcdfollow/core.go",
 		from:    "sync: rd.MustSync}",
 		to:      "sync: len(rd.Entries) > 0}",
-		pkg:     "internal/migration/etcdfollow", tests: "TestR42Migration.*",
+		pkg:     "internal/migration/etcdfollow",
+		tests:   "TestMigrationWithFaults",
 	},
 	{
 		name: "unfenced-proposal", rule: "R41",
@@ -326,7 +350,8 @@ var mutants = []mutant{
 		file:    "internal/migration/etcdfollow/proposals.go",
 		from:    "c.send(leader, m)",
 		to:      "c.send(leader, m); m.Term = nil",
-		pkg:     "internal/migration/etcdfollow", tests: "TestR42Migration.*",
+		pkg:     "internal/migration/etcdfollow",
+		tests:   "TestMigrationWithFaults",
 	},
 	{
 		name: "early-resend", rule: "R41",
@@ -334,7 +359,9 @@ var mutants = []mutant{
 		file:    "internal/migration/etcdfollow/proposals.go",
 		from:    "case p.term < r.position.Term:",
 		to:      "default:",
-		pkg:     "internal/migration/etcdfollow", tests: "TestR4[12].*",
+		pkg:     "internal/migration/etcdfollow",
+		tests: "TestMigrationWithFaults|TestLeaderLoss|TestWriteInFlightAtTheCutover|" +
+			"TestFaultDuringTheCutover|TestCutoverCrash",
 	},
 	{
 		name: "unsealed-retry", rule: "R41",
@@ -342,7 +369,8 @@ var mutants = []mutant{
 		file:    "internal/migration/etcdfollow/proposals.go",
 		from:    "case p.term > sealed:",
 		to:      "case false:",
-		pkg:     "internal/migration/etcdfollow", tests: "TestR41.*",
+		pkg:     "internal/migration/etcdfollow",
+		tests:   "TestLeaderLoss|TestWriteInFlightAtTheCutover",
 	},
 	{
 		name: "shared-read-index", rule: "R41",
@@ -350,7 +378,8 @@ var mutants = []mutant{
 		file:    "internal/migration/etcdfollow/reads.go",
 		from:    "firstID: c.reads.lastID + 1}",
 		to:      "firstID: c.reads.lastID}",
-		pkg:     "internal/migration/etcdfollow", tests: "TestR42Migration.*",
+		pkg:     "internal/migration/etcdfollow",
+		tests:   "TestMigrationWithFaults",
 	},
 	{
 		name: "cutover-forgets-vote", rule: "R42",
@@ -358,7 +387,8 @@ var mutants = []mutant{
 		file:    "internal/migration/etcdmigrate/migrate.go",
 		from:    "hard.Vote = new(etcd.GetVote())",
 		to:      "hard.Vote = nil",
-		pkg:     "internal/migration/etcdfollow", tests: "TestR42CutoverCrash",
+		pkg:     "internal/migration/etcdfollow",
+		tests:   "TestCutoverCrash",
 	},
 	{
 		name: "untested-protocol", rule: "R43",
@@ -366,7 +396,10 @@ var mutants = []mutant{
 		file:    "internal/migration/etcdfollow/cutover.go",
 		from:    "id != c.id && !c.peers[id].reachesNative",
 		to:      "false",
-		pkg:     "internal/migration/etcdfollow", tests: "TestR43.*",
+		pkg:     "internal/migration/etcdfollow",
+		tests: "TestLossOfTheLastEtcd|TestLastReplacement|TestHoldByOneMember|" +
+			"TestHoldOfAMemberThatIsDown|TestNativeProtocolIsTested|" +
+			"TestMinorityStaysWithEtcd",
 	},
 	{
 		name: "ignored-hold", rule: "R43",
@@ -374,7 +407,10 @@ var mutants = []mutant{
 		file:    "internal/migration/etcdfollow/cutover.go",
 		from:    "if !found || c.hold {",
 		to:      "if !found {",
-		pkg:     "internal/migration/etcdfollow", tests: "TestR43.*",
+		pkg:     "internal/migration/etcdfollow",
+		tests: "TestLossOfTheLastEtcd|TestLastReplacement|TestHoldByOneMember|" +
+			"TestHoldOfAMemberThatIsDown|TestNativeProtocolIsTested|" +
+			"TestMinorityStaysWithEtcd",
 	},
 	{
 		name: "minority-cutover", rule: "R43",
@@ -382,6 +418,9 @@ var mutants = []mutant{
 		file:    "internal/migration/etcdfollow/cutover.go",
 		from:    "return c.applied.Config.IsQuorum(kvorum...)",
 		to:      "return len(kvorum) > 0",
-		pkg:     "internal/migration/etcdfollow", tests: "TestR43.*",
+		pkg:     "internal/migration/etcdfollow",
+		tests: "TestLossOfTheLastEtcd|TestLastReplacement|TestHoldByOneMember|" +
+			"TestHoldOfAMemberThatIsDown|TestNativeProtocolIsTested|" +
+			"TestMinorityStaysWithEtcd",
 	},
 }

@@ -1,7 +1,8 @@
 // Command mutants performs mutation testing. It injects deliberate bugs one at a time, and reports
-// which test catches each and whether kvorum hammer or kvorum sim detects it. The source is not
-// modified: the go command receives a changed copy of the file through -overlay. The simulator has
-// further mutants of its own.
+// which test catches each and whether kvorum hammer or kvorum sim detects it. Each check that
+// fails is repeated without the bug, and must then pass. The source is not modified: the go command
+// receives a changed copy of the file through -overlay. The simulator has further mutants of its
+// own.
 //
 //	go run ./mutants -C .. [-run REGEXP]
 //	go run ./mutants -C .. -run '^stale-reads$' -build /tmp/stale
@@ -78,9 +79,11 @@ const nothing = "**nothing**"
 func (m mutant) cells(dir string) (inside, outside string, err error) {
 	began := time.Now()
 	test, err := m.try(dir)
-	if inside = nothing; test != "" {
+	inside = nothing
+	if test != "" {
 		inside = fmt.Sprintf("`%s`, %.0f s", strings.ReplaceAll(test, "|", "`, `"),
 			time.Since(began).Seconds())
+		err = checkControl(m.control().try(dir))
 	}
 	switch {
 	case err != nil || m.outside == "":
@@ -89,10 +92,31 @@ func (m mutant) cells(dir string) (inside, outside string, err error) {
 		return inside, "SKIPPED: requires root", nil
 	}
 	found, took, err := m.tryOutside(dir)
-	if outside = nothing; found != "" {
-		outside = fmt.Sprintf("`%s`: %s, %.0f s", m.outside, found, took.Seconds())
+	if found == "" {
+		return inside, nothing, err
 	}
-	return inside, outside, err
+	outside = fmt.Sprintf("`%s`: %s, %.0f s", m.outside, found, took.Seconds())
+	control := m.control()
+	if seed, isSeed := strings.CutPrefix(found, "seed "); isSeed {
+		control.outside += " --count=1 --seed=" + seed
+	}
+	found, _, err = control.tryOutside(dir)
+	return inside, outside, checkControl(found, err)
+}
+
+// control returns the mutant without its bug.
+func (m mutant) control() mutant {
+	m.to = m.from
+	return m
+}
+
+// checkControl fails if a check has reported something without the bug. Its failure with the bug
+// then proves nothing.
+func checkControl(found string, err error) error {
+	if found != "" {
+		return fmt.Errorf("the control run without the mutant fails too: %s", found)
+	}
+	return err
 }
 
 // build builds kvorum with one mutant.

@@ -4,11 +4,7 @@ import posixpath
 import re
 from pathlib import Path
 
-from mkdocs.structure.files import File
-
 ROOT = Path(__file__).resolve().parents[2]
-# The manual shows these images from outside docs/.
-IMAGES = ["bench/results/latency.png"]
 LINK = re.compile(r"\]\(([^)\s:#]+)(#[^)\s]*)?\)")
 FENCE = re.compile(r" *```(\w*)")
 ITEM = re.compile(r"(\d+\.|-) ")
@@ -23,19 +19,12 @@ def on_config(config):
         config.nav.append({title: pages})
 
 
-def on_files(files, config):
-    for image in IMAGES:
-        files.append(File.generated(config, image, abs_src_path=str(ROOT / image)))
-
-
 def on_page_markdown(markdown, page, config, files):
     directory = posixpath.dirname(page.file.src_uri)
 
     def link(match):
         """Points a link that leaves docs/ at the repository."""
         path = posixpath.normpath(posixpath.join("docs", directory, match[1]))
-        if path in IMAGES:
-            return f"]({posixpath.relpath(path, directory or '.')})"
         if path.startswith("docs/"):
             return match[0]
         return f"]({config.repo_url}/blob/main/{path}{match[2] or ''})"

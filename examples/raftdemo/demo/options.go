@@ -72,6 +72,9 @@ func (o *Options) OpenLog() (*journey.Log, error) {
 	if o.LogFolder == "" {
 		return nil, nil
 	}
+	if err := o.setOldLogAside(); err != nil {
+		return nil, err
+	}
 	o.Log.Now = time.Now
 	o.Log.Failed = func(err error) { logger().Error("failed to write the command log", "error", err) }
 	return journey.Open(o.logPath(), o.Log)

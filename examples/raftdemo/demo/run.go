@@ -39,6 +39,9 @@ func Run(o Options, state host.State, serve func(*Server, net.Conn)) error {
 	if err := o.validate(); err != nil {
 		return err
 	}
+	if err := ClaimData(o.Dir, o.ID); err != nil {
+		return err
+	}
 	stopProfile, err := o.profile()
 	if err != nil {
 		return err
@@ -72,7 +75,7 @@ func Start(
 	if o.Configure != nil {
 		cfg = o.Configure(cfg)
 	}
-	s.Member, err = host.Open(cfg)
+	s.Member, err = Open(cfg, "-dir")
 	if err != nil {
 		cancel()
 		return nil, nil, err
@@ -97,6 +100,9 @@ func Start(
 	}
 	if o.Join != "" {
 		s.running.Go(func() { s.runJoin(o) })
+	}
+	if o.LogFolder != "" {
+		s.running.Go(func() { s.recordGroup(o) })
 	}
 	if o.Loggers != "" {
 		s.running.Go(func() { s.notifyLoggers(o) })

@@ -226,6 +226,9 @@ const (
 // record runs a learner in one group until ctx is canceled.
 func (o options) record(ctx context.Context, g groupConfig, all shared) (err error) {
 	failed := func(err error) { all.failed(fmt.Errorf("%s: %w", g.id, err)) }
+	if err := demo.ClaimData(o.dir, g.id); err != nil {
+		return err
+	}
 	recorded, err := openRecording(ctx, all.place, g)
 	if err != nil {
 		return err
@@ -256,7 +259,7 @@ func (o options) record(ctx context.Context, g groupConfig, all shared) (err err
 	if hasData {
 		cfg.Dial = dialOwnGroup(cfg)
 	}
-	m, err := host.Open(cfg)
+	m, err := demo.Open(cfg, "-dir")
 	if err != nil {
 		return err
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/examples/raftdemo/demo"
 	"github.com/kvorum/kvorum/examples/raftdemo/journey"
 	"github.com/kvorum/kvorum/host"
 )
@@ -90,8 +91,10 @@ func run(o options) error {
 	cfg.ID = cmp.Or(cfg.ID, cfg.Address)
 	if o.inMemory {
 		cfg.FS = vfs.NewMem()
+	} else if err := demo.ClaimData(o.dir, cfg.ID); err != nil {
+		return errors.Join(err, l.Close())
 	}
-	m, err := host.Open(cfg)
+	m, err := demo.Open(cfg, "the last argument")
 	if err != nil {
 		return errors.Join(err, l.Close())
 	}

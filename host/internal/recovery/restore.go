@@ -46,6 +46,7 @@ type Job struct {
 	RestoreSnapshot     string
 	RestoreArchive      archive.Store
 	RestorePoint        archive.Point
+	StrictRestore       bool
 	ForceNewCluster     bool
 	Bootstrap           bool
 	BootstrapExpect     int
@@ -87,7 +88,7 @@ func (j *Job) Run(ctx context.Context) error {
 			"member only, with --bootstrap-expect 0, and start the others without the restore flag")
 	case load != nil && !id.Complete:
 		return j.restore(ctx, load)
-	case load != nil && id.InitialState == restoredMark:
+	case load != nil && id.InitialState == restoredMark && !j.StrictRestore:
 		j.Logger.Warn("ignoring the restore flag because this member was already restored; " +
 			"remove the flag. To restore again, move the data directory away first")
 	case load != nil:

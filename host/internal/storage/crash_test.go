@@ -127,10 +127,10 @@ func (k *stateKind) reopen(fs vfs.FS, install bool) (at group.Index, err error) 
 	return at, nil
 }
 
-// TestR5HostStateCrashAtEachOperation simulates a power loss before each file operation while a
+// TestHostStateCrashAtEachOperation simulates a power loss before each file operation while a
 // state is created, written, received and installed. At some of those points it also crashes during
 // the recovery.
-func TestR5HostStateCrashAtEachOperation(t *testing.T) {
+func TestHostStateCrashAtEachOperation(t *testing.T) {
 	eachStateKind(t, func(t *testing.T, k *stateKind) {
 		c := powercut.New(testrun.Size(0, 1))
 		c.SkipRepeats = true
@@ -206,10 +206,10 @@ func TestIOErrorIsNotMistakenForMissingState(t *testing.T) {
 	})
 }
 
-// TestR9HostStateWithCorruptFiles flips bits in and truncates each file of a state. The state must
+// TestHostStateWithCorruptFiles flips bits in and truncates each file of a state. The state must
 // be rejected or valid. A corrupt pointer file must not cause other files to be lost: restoring it
 // recovers everything.
-func TestR9HostStateWithCorruptFiles(t *testing.T) {
+func TestHostStateWithCorruptFiles(t *testing.T) {
 	eachStateKind(t, func(t *testing.T, k *stateKind) {
 		mem := vfs.NewCrashableMem()
 		m := k.mustOpen(mem)
@@ -281,9 +281,9 @@ func filesBelow(t *testing.T, fs vfs.FS, dirs ...string) map[string][]byte {
 	return files
 }
 
-// TestR9CorruptionOnReadIsFatal checks that an application cannot mistake an unreadable key for a
+// TestCorruptionOnReadIsFatal checks that an application cannot mistake an unreadable key for a
 // missing one.
-func TestR9CorruptionOnReadIsFatal(t *testing.T) {
+func TestCorruptionOnReadIsFatal(t *testing.T) {
 	mem, random := vfs.NewMem(), rand.NewChaCha8([32]byte{})
 	m := testDisk(t, mem, onDiskOf(appendTo))
 	value := make([]byte, 64<<10)
@@ -319,9 +319,9 @@ func TestR9CorruptionOnReadIsFatal(t *testing.T) {
 	}
 }
 
-// TestR9CorruptionAtStartIsAnError checks that corruption found by open is returned rather than
+// TestCorruptionAtStartIsAnError checks that corruption found by open is returned rather than
 // fatal.
-func TestR9CorruptionAtStartIsAnError(t *testing.T) {
+func TestCorruptionAtStartIsAnError(t *testing.T) {
 	mem := vfs.NewMem()
 	if err := testDisk(t, mem, onDiskOf(appendTo)).Close(); err != nil {
 		t.Fatal(err)

@@ -27,6 +27,8 @@ type database struct {
 	progress      chan struct{}   // signaled after each flush and compaction
 	// allowanceBytes is how much may be written before the limits are checked again.
 	allowanceBytes atomic.Int64
+	// compactionDenied is set if the last compaction has lacked disk space.
+	compactionDenied atomic.Bool
 }
 
 func (d *database) signalProgress() {
@@ -51,8 +53,9 @@ func (d *database) commit(b pebbledb.Batch) error {
 
 func (d *database) isBacklogged() bool {
 	m := pebbledb.Unwrap(d.DB).Metrics()
-	return int64(m.MemTable.Size) > maxMemTables*d.memTableBytes ||
-		m.Levels[0].Sublevels >= maxSublevels
+	// Writes must not wait for disk space, because they may be the deletions that free it.
+	awaitsCompaction := m.Levels[0].Sublevels >= maxSublevels && !d.compactionDenied.Load()
+	return int64(m.MemTable.Size) > maxMemTables*d.memTableBytes || awaitsCompaction
 }
 
 // Flush makes all writes durable.

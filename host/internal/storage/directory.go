@@ -35,7 +35,7 @@ func checkKind(fs vfs.FS, dir, kind string) error {
 		} else if there && stored != kind {
 			return fmt.Errorf("%s was created with host.%s, but Config.State uses host.%s: "+
 				"switch back to host.%[2]s, or bootstrap a new group in a different "+
-				"--raft_data_dir", dir, stored, kind)
+				"data directory", dir, stored, kind)
 		}
 	}
 	return nil

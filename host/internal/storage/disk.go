@@ -43,8 +43,9 @@ type generation struct {
 type Disk struct {
 	stateDir
 	base
-	opts DiskOptions
-	log  *slog.Logger
+	opts        DiskOptions
+	log         *slog.Logger
+	awaitReplay func() error // may be nil
 
 	mu sync.Mutex // held by Apply and Install
 	// swapMu is held, after mu, to change current or isClosed; either lock suffices to read them.
@@ -72,7 +73,10 @@ func OpenDisk(o Options, d DiskOptions) (*Disk, error) {
 	if d.Fatal == nil {
 		d.Fatal = fatal
 	}
-	m := &Disk{stateDir: stateDir{o.FS, o.Dir}, base: newBase(o), opts: d, log: o.Logger}
+	m := &Disk{
+		stateDir: stateDir{o.FS, o.Dir}, base: newBase(o), opts: d, log: o.Logger,
+		awaitReplay: o.AwaitReplay,
+	}
 	if err := durable.MakeDir(o.FS, o.Dir); err != nil {
 		return nil, fmt.Errorf("create the state directory: %w", err)
 	}
@@ -190,6 +194,11 @@ func (m *Disk) acquire() (*generation, error) {
 // ReadKeys calls read with a snapshot of the application's keys. It returns the error from read,
 // joined with any disk error.
 func (m *Disk) ReadKeys(read func(*Reader) error) error {
+	if m.awaitReplay != nil {
+		if err := m.awaitReplay(); err != nil {
+			return err
+		}
+	}
 	g, err := m.acquire()
 	if err != nil {
 		return cmp.Or(m.host.HaltError(), err)

@@ -105,6 +105,10 @@ func fill(db *database, pos group.Position, r *checksumReader) error {
 			}
 		}
 		if len(key) == 0 || b.Len() >= stageBatchBytes {
+			// A snapshot does not announce its size, so there is no check in advance.
+			if err := db.CheckGrowth(int64(b.Len()), db.Flush); err != nil {
+				return err
+			}
 			if err := errors.Join(db.commit(b), b.Close()); err != nil {
 				return err
 			}

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/kvorum/kvorum/internal/util/diskspace"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -120,10 +121,12 @@ func (m *EngineState) Stage(pos group.Position, from io.Reader) error {
 			return err
 		}
 		chunks := &chunkReader{from: r}
-		if err := m.engine.Restore(m.join(name), chunks); err != nil {
+		// The engine writes its own files, so its input has to stand in for them.
+		input := diskspace.NewJob(m.fs, m.dir).Reader(chunks)
+		if err := m.engine.Restore(m.join(name), input); err != nil {
 			return err
 		}
-		if _, err := io.Copy(io.Discard, chunks); err != nil { // Restore need not read to the end
+		if _, err := io.Copy(io.Discard, input); err != nil { // Restore need not read to the end
 			return err
 		}
 		return m.syncTree(m.join(name))

@@ -34,6 +34,8 @@ type Options struct {
 	First  hoststate.Initial
 	Host   hoststate.Options
 	Logger *slog.Logger
+	// AwaitReplay, if set, is called before each Disk.ReadKeys.
+	AwaitReplay func() error
 }
 
 // base is the part that all kinds of state have in common.

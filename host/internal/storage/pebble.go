@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kvorum/kvorum/internal/util/diskspace"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
@@ -43,9 +44,20 @@ func (m *Disk) openDB(name string, mustExist bool) (*database, error) {
 				}
 				db.signalProgress()
 			},
-			CompactionEnd:  func(pebble.CompactionInfo) { db.signalProgress() },
+			CompactionEnd: func(i pebble.CompactionInfo) {
+				denied := diskspace.IsInsufficient(i.Err)
+				wasDenied := db.compactionDenied.Swap(denied)
+				if denied && !wasDenied {
+					m.log.Warn("postponed merging the database's files; free up disk space",
+						"error", i.Err)
+				}
+				db.signalProgress()
+			},
 			DataCorruption: onCorruption(m),
 			BackgroundError: func(err error) {
+				if diskspace.IsInsufficient(err) {
+					return // the compaction is retried
+				}
 				err = fmt.Errorf("database in %s: %w", m.join(name), err)
 				m.broken.CompareAndSwap(nil, &err)
 				fail(err)

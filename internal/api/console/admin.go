@@ -38,7 +38,7 @@ func actionOf[Q, R any](do func(context.Context, *Q) (R, error)) action {
 // actions returns the administrative actions by name. All of them require the root role, and are
 // rejected in read-only mode.
 func (h *handler) actions() map[string]action {
-	return map[string]action{
+	all := map[string]action{
 		"member-add":             actionOf(h.addMember),
 		"member-promote":         actionOf(h.promoteMember),
 		"member-replace":         actionOf(h.replaceMember),
@@ -61,6 +61,10 @@ func (h *handler) actions() map[string]action {
 		"auth-enable":            actionOf(h.enableAuth),
 		"auth-disable":           actionOf(h.disableAuth),
 	}
+	if h.cfg.Up != nil {
+		all["fault"] = actionOf(h.injectFault)
+	}
+	return all
 }
 
 // serveAction returns the handler of an action whose request body has at most maxBytes. The caller

@@ -35,6 +35,7 @@ var authRows = []authRow{
 	{"GET clusters", "", onlyRoot, 200},
 	{"GET resources", "", onlyRoot, 200},
 	{"GET entries", "", onlyRoot, 200},
+	{"GET raft", "", onlyRoot, 200},
 	{"GET archive", "", onlyRoot, 404},
 	{"GET snapshot", "", onlyRoot, 200},
 	{"GET members", "", users, 200},

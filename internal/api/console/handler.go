@@ -54,6 +54,8 @@ type Config struct {
 	) (*clusterspb.ClusterListResponse, error)
 	// Maintenance authorizes its callers. It is nil in a logical cluster.
 	Maintenance clusterspb.ClusterMaintenanceServer
+	// Up is nil unless "kvorum up" has started the member.
+	Up LocalCluster
 	// Logger receives warnings about refused streams. It may be nil.
 	Logger *slog.Logger
 }
@@ -96,6 +98,7 @@ func New(m *Member, cfg Config) http.Handler {
 	adminMux.HandleFunc(memberPath, h.serveMember)
 	adminMux.HandleFunc(entriesPath, h.serveEntries)
 	adminMux.HandleFunc(archivePath, h.serveArchive)
+	adminMux.Handle(raftPath, jsonHandler(h.raft))
 	adminMux.Handle(clustersPath, jsonHandler(h.clusters))
 	adminMux.Handle(resourcesPath, jsonHandler(h.resources))
 	if cfg.Maintenance != nil {
@@ -127,7 +130,7 @@ func New(m *Member, cfg Config) http.Handler {
 	mux.Handle(latestChangesPath, jsonHandler(h.latestChanges))
 	mux.HandleFunc(snapshotPath, h.serveSnapshot)
 	mux.Handle(settingsPath, rest.WithCaller(http.HandlerFunc(h.serveSettings)))
-	mux.Handle(Path, newPage(m))
+	mux.Handle(Path, &page{member: m, isLocal: cfg.Up != nil})
 	all := http.NewServeMux()
 	all.Handle("POST "+planPath, h.subtreeHandler(h.plan))
 	all.Handle("POST "+signInPath, withSessionRequest(h.serveSignIn))

@@ -106,7 +106,7 @@ type KeyService interface {
 		ctx context.Context, key string, before int64, limit int, stale bool,
 	) ([]mvcc.KeyChange, bool, error)
 	Since(ctx context.Context, q mvcc.DiffRequest, stale bool) (*mvcc.Diff, error)
-	Deleted(ctx context.Context, q mvcc.DeletedRequest, stale bool) (mvcc.DeletedKeys, error)
+	Deleted(ctx context.Context, q mvcc.DeletedRequest, stale bool) (mvcc.DeletedPage, error)
 	RangeStream(
 		ctx context.Context, req *pb.RangeRequest, send func(*pb.RangeStreamResponse) error,
 	) error
@@ -147,6 +147,7 @@ type ClusterService interface {
 type MaintenanceService interface {
 	Alarm(context.Context, *pb.AlarmRequest) (*pb.AlarmResponse, error)
 	RaftState(context.Context) (maintenance.RaftState, error)
+	Protocol(ctx context.Context, limit, maxBytes int) (maintenance.Protocol, error)
 	LastEntries(ctx context.Context, limit, maxBytes int) ([]*raftpb.Entry, error)
 	Refused(index group.Index) (store.Rejections, bool)
 }

@@ -34,9 +34,10 @@ var mediaTypes = map[string]string{
 
 // page serves the console's static files: the page directory and the shared files of package webui,
 // merged into one directory. The files are public, because they contain no data.
-type page struct{ member *Member }
-
-func newPage(m *Member) *page { return &page{member: m} }
+type page struct {
+	member  *Member
+	isLocal bool // the member runs under "kvorum up"
+}
 
 // staticFiles returns the files by path. They take memory only once the console has been opened.
 var staticFiles = sync.OnceValue(func() map[string]file {
@@ -86,6 +87,9 @@ func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // code, and connections only to cluster members. clientflags.HTTP.Probe reads their URLs from it.
 func (p *page) policy() string {
 	sources := []string{"'self'"}
+	if p.isLocal { // an open page must also reach the members of "kvorum up add"
+		sources = append(sources, "127.0.0.1:*")
+	}
 	for _, m := range p.member.Local.Members() {
 		for _, text := range m.ClientURLs {
 			u, err := url.Parse(text)

@@ -474,9 +474,9 @@ func isDenied(resp proto.Message, err error) bool {
 	return false
 }
 
-// TestR27AuthorizationTable calls every method of every registered service, in every variant, as
+// TestAuthorizationTable calls every method of every registered service, in every variant, as
 // each caller. It fails if a method has no row.
-func TestR27AuthorizationTable(t *testing.T) {
+func TestAuthorizationTable(t *testing.T) {
 	s, conn, g, tokens := openAuthMember(t)
 	methods := make(map[string]protoreflect.MethodDescriptor)
 	for name := range g.GetServiceInfo() {
@@ -525,8 +525,8 @@ func TestR27AuthorizationTable(t *testing.T) {
 	}
 }
 
-// TestR27CredentialFormats sends a token in each format that clients use, and a password.
-func TestR27CredentialFormats(t *testing.T) {
+// TestCredentialFormats sends a token in each format that clients use, and a password.
+func TestCredentialFormats(t *testing.T) {
 	_, conn, _, tokens := openAuthMember(t)
 	kv := pb.NewKVClient(conn)
 	for _, c := range []struct {

@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/engine"
+	"github.com/kvorum/kvorum/internal/server/access"
 	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/audit"
 	"github.com/kvorum/kvorum/internal/server/keys"
@@ -191,6 +192,7 @@ var table = []struct {
 	{replica.ErrUnknown, rpctypes.ErrGRPCTimeout},
 	{store.ErrDamaged, status.Error(codes.Unavailable,
 		"this member's database is corrupt or unreadable: use another member")},
+	{access.ErrUnconfirmed, status.Error(codes.Unavailable, access.ErrUnconfirmed.Error())},
 	{local.ErrJoining, status.Error(codes.Unavailable, local.ErrJoining.Error())},
 	{replica.ErrNoLeader, rpctypes.ErrGRPCNoLeader},
 	{store.ErrLeaderChanged, rpctypes.ErrGRPCLeaderChanged},

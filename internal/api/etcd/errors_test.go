@@ -58,10 +58,12 @@ var withoutRow = map[string]bool{
 	"store.ErrNewerFormat": true, "store.ErrUnknownCommand": true,
 	"store.ErrVersionDecrease": true, "server.ErrTooOld": true,
 	// Internal, or reported by RaftAdmin with its own messages.
-	"maintenance.ErrNothingNew": true, "request.ErrSlow": true,
-	"replica.ErrNoSuccessor": true, "store.ErrMembershipChanged": true,
+	"maintenance.ErrNothingNew": true,
+	"replica.ErrNoSuccessor":    true, "store.ErrMembershipChanged": true,
 	// Handled by package logical, which makes all changes to the catalog.
 	"store.ErrCatalogChanged": true, "store.ErrCatalogFull": true,
+	// Accompanies the error of a context, whose code a client expects.
+	"store.ErrReadsOpen": true,
 	// Returned only for requests to a peer.
 	"peerrpc.ErrNoReport": true, "monitor.ErrConfigMissing": true,
 	"auth.ErrMalformed": true, "auth.ErrOptions": true, "replica.ErrBroken": true,

@@ -2,7 +2,6 @@ package etcd
 
 import (
 	"context"
-	"errors"
 	"time"
 	"unicode/utf8"
 
@@ -105,21 +104,23 @@ type inlineCall struct {
 func (c *inlineCall) Lane() int { return c.lane }
 
 // Finish implements grpcserver.Call.
-func (c *inlineCall) Finish(cause error) (proto.Message, error) {
-	resp, err := c.Pending.Finish(cause)
-	if !errors.Is(err, request.ErrSlow) {
-		return c.end(resp, err)
+func (c *inlineCall) Finish(cause error) (proto.Message, grpcserver.Progress, error) {
+	resp, progress, err := c.Pending.Finish(cause)
+	if progress == request.Finished {
+		resp, err = c.end(resp, err)
+		return resp, grpcserver.Finished, err
 	}
 	c.consensusTime = time.Since(c.began)
 	if c.method != pb.Lease_LeaseKeepAlive_FullMethodName {
-		return nil, grpcserver.ErrSlow
+		return nil, grpcserver.NeedsGoroutine, nil
 	}
 	// The regular stream handler begins the request again, so end the inline call here.
-	_, _ = c.Pending.Finish(context.Canceled)
+	_, _, _ = c.Pending.Finish(context.Canceled)
 	if c.observed {
-		c.options.Observer.CallEnded(c.method, c.began, status.Error(codes.Canceled, err.Error()))
+		handedOver := status.Error(codes.Canceled, "request must take the slow path")
+		c.options.Observer.CallEnded(c.method, c.began, handedOver)
 	}
-	return nil, grpcserver.ErrSlow
+	return nil, grpcserver.NeedsGoroutine, nil
 }
 
 // Wait implements grpcserver.Call.

@@ -134,7 +134,9 @@ func (p *keepAlivePipeline) finishOldest() {
 	k := p.begun[0]
 	p.begun[0], p.begun = nil, p.begun[1:]
 	p.finished = append(p.finished, k)
-	if k.resp, k.err = k.pending.Finish(nil); !errors.Is(k.err, request.ErrSlow) {
+	var progress request.Progress
+	k.resp, progress, k.err = k.pending.Finish(nil)
+	if progress == request.Finished {
 		p.hold(k)
 		return
 	}
@@ -215,7 +217,7 @@ func (p *keepAlivePipeline) respond() error {
 func (p *keepAlivePipeline) close(cancel context.CancelFunc) {
 	cancel()
 	for _, k := range p.begun {
-		_, _ = k.pending.Finish(context.Canceled)
+		_, _, _ = k.pending.Finish(context.Canceled)
 	}
 	p.running.Wait()
 	p.pipelined.Add(-p.inflight)

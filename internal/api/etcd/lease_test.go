@@ -53,7 +53,8 @@ func (fakeLeases) Begin(_ auth.Caller, req proto.Message, sent []byte) request.P
 
 func (fakeLeases) Wait(ctx context.Context, r request.Pending) (proto.Message, error) {
 	r.Resume(ctx)
-	return r.Finish(ctx.Err())
+	resp, _, err := r.Finish(ctx.Err())
+	return resp, err
 }
 
 // fakeKeepAlive is a keep-alive at fakeLeases. If slow is not nil, it takes the slow path and waits
@@ -73,18 +74,18 @@ func (k *fakeKeepAlive) Resume(ctx context.Context) {
 	}
 }
 
-func (k *fakeKeepAlive) Finish(cause error) (proto.Message, error) {
+func (k *fakeKeepAlive) Finish(cause error) (proto.Message, request.Progress, error) {
 	switch {
 	case cause != nil:
-		return nil, cause
+		return nil, request.Finished, cause
 	case k.slow != nil:
-		return nil, request.ErrSlow
+		return nil, request.NeedsResume, nil
 	case k.id == 7, k.id >= 100:
-		return &pb.LeaseKeepAliveResponse{ID: k.id, TTL: 5}, nil
+		return &pb.LeaseKeepAliveResponse{ID: k.id, TTL: 5}, request.Finished, nil
 	case k.id == 8:
-		return nil, store.ErrLeaderChanged
+		return nil, request.Finished, store.ErrLeaderChanged
 	}
-	return &pb.LeaseKeepAliveResponse{ID: k.id}, nil
+	return &pb.LeaseKeepAliveResponse{ID: k.id}, request.Finished, nil
 }
 
 func (fakeLeases) LeaseTimeToLive(

@@ -71,9 +71,9 @@ func (s cleanupSpy) Cleanup(undo func(context.Context) error) <-chan struct{} {
 	return done
 }
 
-// TestR21CancellationKeepsAGrantedLock cancels a call after its response was lost. Its client may
+// TestCancellationKeepsAGrantedLock cancels a call after its response was lost. Its client may
 // hold the lock by then: etcd's concurrency package adopts an existing key without writing it.
-func TestR21CancellationKeepsAGrantedLock(t *testing.T) {
+func TestCancellationKeepsAGrantedLock(t *testing.T) {
 	r := openQueueFixture(t)
 	for r.member.Local.FeatureLevel() < store.MaxFeatureLevel {
 		retry.For(t.Context(), time.Millisecond)

@@ -116,10 +116,10 @@ func (r *queueFixture) exists(t *testing.T, key []byte, revision int64) bool {
 	return len(resp.Kvs) == 1 && resp.Kvs[0].CreateRevision == revision
 }
 
-// TestR21LockHasAFencingToken checks that a lock's fencing token (the create revision of its key)
+// TestLockHasAFencingToken checks that a lock's fencing token (the create revision of its key)
 // increases from one holder to the next, and that Unlock with a stale token does not release the
 // lock.
-func TestR21LockHasAFencingToken(t *testing.T) {
+func TestLockHasAFencingToken(t *testing.T) {
 	r := openQueueFixture(t)
 	one, other := r.grant(t), r.grant(t)
 	first := mustLock(t, <-r.lockLater(t.Context(), "l", one))
@@ -159,9 +159,9 @@ func TestR21LockHasAFencingToken(t *testing.T) {
 	}
 }
 
-// TestR21LeaseIsCheckedAfterWaiting checks that a waiter whose lease is revoked does not get the
+// TestLeaseIsCheckedAfterWaiting checks that a waiter whose lease is revoked does not get the
 // lock, and fails immediately.
-func TestR21LeaseIsCheckedAfterWaiting(t *testing.T) {
+func TestLeaseIsCheckedAfterWaiting(t *testing.T) {
 	r := openQueueFixture(t)
 	holder, waiter := r.grant(t), r.grant(t)
 	first := mustLock(t, <-r.lockLater(t.Context(), "l", holder))
@@ -241,9 +241,9 @@ func TestWaiterThatGivesUpLeavesTheQueue(t *testing.T) {
 	}
 }
 
-// TestR21LateCleanupKeepsTheLock lets a request give up only after another request with the same
+// TestLateCleanupKeepsTheLock lets a request give up only after another request with the same
 // lease has acquired the lock, as happens when a client retries because its member is paused.
-func TestR21LateCleanupKeepsTheLock(t *testing.T) {
+func TestLateCleanupKeepsTheLock(t *testing.T) {
 	for late, name := range []string{"the first request gives up", "the retry gives up"} {
 		t.Run(name, func(t *testing.T) {
 			r, ctx := openQueueFixture(t), t.Context()
@@ -388,8 +388,8 @@ func TestNoCleanupAfterClose(t *testing.T) {
 	})
 }
 
-// TestR21CleanupNeedsNoCredentials enables authentication while an anonymous request waits.
-func TestR21CleanupNeedsNoCredentials(t *testing.T) {
+// TestCleanupNeedsNoCredentials enables authentication while an anonymous request waits.
+func TestCleanupNeedsNoCredentials(t *testing.T) {
 	r, root := openQueueFixture(t), auth.Internal(t.Context())
 	mustLock(t, <-r.lockLater(t.Context(), "l", 0))
 	ctx, cancel := context.WithCancel(t.Context())

@@ -27,6 +27,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/server/request"
+	"github.com/kvorum/kvorum/internal/util/assert"
 )
 
 // fakeMember records each call and responds with a revision that identifies the method, or with
@@ -169,6 +170,7 @@ const testMaxRequestBytes = 64 << 10
 var inline bool
 
 func TestMain(m *testing.M) {
+	assert.Enable()
 	for _, inline = range []bool{false, true} {
 		if code := m.Run(); code != 0 {
 			fmt.Fprintf(os.Stderr, "failed with inline calls = %t\n", inline)

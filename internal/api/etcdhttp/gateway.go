@@ -62,6 +62,7 @@ func withBodyDeadline(gateway http.Handler) http.Handler {
 func newGateway(cfg Config) (http.Handler, error) {
 	mux := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, &boundedMarshaler{
 		Marshaler: jsonMarshaler(), maxBytes: maxJSONBytes(cfg.MaxRequestBytes),
+		clusterVersion: cfg.Member.ClusterVersion,
 	}), runtime.WithErrorHandler(writeError), runtime.WithMetadata(etcd.GatewayMetadata))
 	ctx := context.Background() // the caller owns the connection
 	conn := cfg.Gateway
@@ -111,6 +112,8 @@ func jsonMarshaler() runtime.Marshaler {
 type boundedMarshaler struct {
 	runtime.Marshaler
 	maxBytes int
+	// clusterVersion selects the format of errors; see Marshal.
+	clusterVersion func() string
 }
 
 // NewDecoder returns a decoder that rejects messages larger than maxBytes.

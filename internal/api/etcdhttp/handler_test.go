@@ -384,9 +384,9 @@ func TestGateway(t *testing.T) {
 	}
 }
 
-// TestR28GatewayMessagesAreBounded sends a JSON message above the size limit, and one above the
+// TestGatewayMessagesAreBounded sends a JSON message above the size limit, and one above the
 // nesting limit.
-func TestR28GatewayMessagesAreBounded(t *testing.T) {
+func TestGatewayMessagesAreBounded(t *testing.T) {
 	h := gatewayOf(t, 1000)
 	big := `{"key":"YQ==","value":"` + strings.Repeat("A", 2*1000+jsonOverheadBytes) + `"}`
 	if got := do(h, "POST", "/v3/kv/put", big); !strings.Contains(got, "request is too large") {
@@ -447,9 +447,9 @@ func FuzzGatewayJSON(f *testing.F) {
 	})
 }
 
-// TestR28GatewayBodyHasADeadline checks that an incomplete body times out, except on a watch, whose
+// TestGatewayBodyHasADeadline checks that an incomplete body times out, except on a watch, whose
 // client may send at any time.
-func TestR28GatewayBodyHasADeadline(t *testing.T) {
+func TestGatewayBodyHasADeadline(t *testing.T) {
 	for path, waits := range map[string]bool{"/v3/kv/put": false, "/v3/watch": true} {
 		synctest.Test(t, func(t *testing.T) {
 			client, conn := net.Pipe()

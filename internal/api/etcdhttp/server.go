@@ -33,7 +33,7 @@ func NewServer(handler http.Handler, log *slog.Logger) *http.Server {
 	protocols.SetHTTP1(true)
 	protocols.SetUnencryptedHTTP2(true)
 	return &http.Server{
-		Handler: withTLSState(withDrain(handler)), ReadHeaderTimeout: headerTimeout,
+		Handler: withTLSState(withDrain(withFailover(handler))), ReadHeaderTimeout: headerTimeout,
 		MaxHeaderBytes: maxHeaderBytes, IdleTimeout: idleTimeout,
 		Protocols: protocols,
 		HTTP2: &http.HTTP2Config{

@@ -142,7 +142,7 @@ func (c *rawClient) status(id uint32) string {
 			if f.StreamID == id && f.StreamEnded() {
 				var b strings.Builder
 				for _, h := range f.RegularFields() {
-					if strings.HasPrefix(h.Name, "grpc-") {
+					if strings.HasPrefix(h.Name, "grpc-") && h.Value != "" {
 						b.WriteString(h.Value + " ")
 					}
 				}

@@ -21,7 +21,7 @@ var (
 	okHeaders = encodeBlock(okStatus, hpack.HeaderField{
 		Name: "content-type", Value: "application/grpc",
 	})
-	okTrailers = encodeBlock(hpack.HeaderField{Name: "grpc-status", Value: "0"})
+	okTrailers = encodeBlock(statusFields(status.New(codes.OK, ""))...)
 )
 
 // okStatus has an entry in the HPACK static table.
@@ -63,13 +63,12 @@ func reserved(name string) bool {
 		name != "grpc-trace-bin" || name == "content-type" || name == "te"
 }
 
-// statusFields converts a gRPC status to trailer fields.
+// statusFields converts a gRPC status to trailer fields. Like grpc-go, it sends grpc-message even
+// if it is empty: the Erlang client eetcd recognizes a won election only by both fields.
 func statusFields(st *status.Status) []hpack.HeaderField {
-	fields := []hpack.HeaderField{{Name: "grpc-status", Value: strconv.Itoa(int(st.Code()))}}
-	if st.Message() != "" {
-		fields = append(fields, hpack.HeaderField{
-			Name: "grpc-message", Value: encodeMessage(st.Message()),
-		})
+	fields := []hpack.HeaderField{
+		{Name: "grpc-status", Value: strconv.Itoa(int(st.Code()))},
+		{Name: "grpc-message", Value: encodeMessage(st.Message())},
 	}
 	if p := st.Proto(); len(p.GetDetails()) > 0 {
 		if b, err := proto.Marshal(p); err == nil {

@@ -1,6 +1,7 @@
 package grpcserver
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -60,7 +61,9 @@ func (c *rawClient) endings() (all []string) {
 			all = append(all, fmt.Sprint(f.ErrCode, " ", f.StreamID))
 		case *http2.MetaHeadersFrame:
 			if f.StreamEnded() {
-				all = append(all, fmt.Sprint("status ", f.Fields[len(f.Fields)-1].Value))
+				// The last fields are grpc-status and grpc-message.
+				code, message := f.Fields[len(f.Fields)-2].Value, f.Fields[len(f.Fields)-1].Value
+				all = append(all, "status "+cmp.Or(message, code))
 			}
 		}
 	}

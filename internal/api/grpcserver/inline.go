@@ -2,7 +2,6 @@ package grpcserver
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 	"time"
 
@@ -21,10 +20,17 @@ import (
 // handler after the first.
 type Inline func(ctx context.Context, md metadata.MD, message []byte) Call
 
-// ErrSlow is returned by Call.Finish if the remaining work is too slow to do inline. A unary call
-// then continues with Wait in its own goroutine. For a stream, the first message is passed to the
-// regular handler.
-var ErrSlow = errors.New("the call is too slow to complete inline")
+// Progress is how far Call.Finish has taken a call.
+type Progress uint8
+
+const (
+	// Finished means that the response or the error is final.
+	Finished Progress = iota
+	// NeedsGoroutine means that the remaining work is too slow to do inline. A unary call then
+	// continues with Wait in its own goroutine. For a stream, the first message is passed to the
+	// regular handler.
+	NeedsGoroutine
+)
 
 // Call is a call that was started inline. Each call belongs to one of three queues, called lanes.
 // Calls in the same lane complete in the order in which they were started, so it is enough to wait
@@ -36,10 +42,10 @@ type Call interface {
 	Done() <-chan struct{}
 	// Finish returns the response. It is called with a nil cause after Done is closed, or earlier
 	// with the reason why the call was abandoned. It is called only once, with one exception: if it
-	// returns ErrSlow for a unary call, it is followed either by Wait or, if the client has
+	// returns NeedsGoroutine for a unary call, it is followed either by Wait or, if the client has
 	// disconnected, by a second Finish with that cause.
-	Finish(cause error) (proto.Message, error)
-	// Wait returns the response after Finish has returned ErrSlow.
+	Finish(cause error) (proto.Message, Progress, error)
+	// Wait returns the response after Finish has returned NeedsGoroutine.
 	Wait(ctx context.Context) (proto.Message, error)
 }
 
@@ -184,22 +190,23 @@ func (i *inliner) take(out []pendingCall, now time.Time) []pendingCall {
 	return out
 }
 
-// callResult is the outcome of an inline call: either a length-prefixed message in a buffer from
-// inlineBuffers, or an error.
+// callResult is the outcome of an inline call: once it has finished, either a length-prefixed
+// message in a buffer from inlineBuffers, or an error.
 type callResult struct {
-	b    []byte
-	home *[]byte
-	err  error
+	b        []byte
+	home     *[]byte
+	err      error
+	progress Progress
 }
 
 func finish(call Call, cause error) callResult {
-	resp, err := call.Finish(cause)
-	if err != nil {
-		return callResult{err: err}
+	resp, progress, err := call.Finish(cause)
+	if progress == NeedsGoroutine || err != nil {
+		return callResult{err: err, progress: progress}
 	}
 	home := inlineBuffers.get()
 	b, err := appendMessage(*home, resp)
-	return callResult{b, home, err}
+	return callResult{b, home, err, Finished}
 }
 
 // maxResultBatchBytes limits the responses that are encoded before any of them is queued.
@@ -241,13 +248,13 @@ func (c *conn) sendResults(calls []pendingCall, results []callResult) {
 	c.flushWithTimeout() // the other inline calls hold their admission until they are finished
 }
 
-// sendResult completes an inline call, or continues it in a goroutine after ErrSlow. mu is held.
+// sendResult completes an inline call, or continues it in a goroutine. mu is held.
 func (c *conn) sendResult(p pendingCall, a callResult) {
 	st := p.st
 	switch {
-	case !errors.Is(a.err, ErrSlow):
+	case a.progress == Finished:
 	case st.closed && st.method.stream == nil:
-		_, _ = p.call.Finish(context.Canceled)
+		_, _, _ = p.call.Finish(context.Canceled)
 	case st.closed:
 	case st.method.stream != nil:
 		c.startHandler(st, p.message)

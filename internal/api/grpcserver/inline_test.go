@@ -73,19 +73,19 @@ type batchedCall struct {
 func (c *batchedCall) Lane() int             { return len(c.in.Value) % 2 }
 func (c *batchedCall) Done() <-chan struct{} { return c.done }
 
-func (c *batchedCall) Finish(cause error) (proto.Message, error) {
+func (c *batchedCall) Finish(cause error) (proto.Message, Progress, error) {
 	if cause != nil {
 		c.b.gaveUp <- cause
-		return nil, cause
+		return nil, Finished, cause
 	}
 	switch string(c.in.Value) {
 	case "slow", "endless":
-		return nil, ErrSlow
+		return nil, NeedsGoroutine, nil
 	}
 	if string(c.in.Value) == "fail" {
-		return nil, status.Error(codes.OutOfRange, "as asked")
+		return nil, Finished, status.Error(codes.OutOfRange, "as asked")
 	}
-	return c.in, nil
+	return c.in, Finished, nil
 }
 
 // Wait completes "slow" immediately, and blocks "endless" until it is canceled.
@@ -178,7 +178,7 @@ func TestSlowCallsEndWithTheirClients(t *testing.T) {
 	<-b.gaveUp
 }
 
-// TestAbandonedSlowCallIsFinished checks that a call that returns ErrSlow after its client has
+// TestAbandonedSlowCallIsFinished checks that a call that needs a goroutine after its client has
 // disconnected is still finished with a cause.
 func TestAbandonedSlowCallIsFinished(t *testing.T) {
 	b := newBatches()

@@ -237,7 +237,7 @@ func (st *stream) isIdle() bool { return !st.started && !st.closed && st.trailer
 // startStream starts the handler of a stream. mu is held.
 func (c *conn) startStream(st *stream) {
 	if !c.addHandler() {
-		if st.started { // set by an inline call that returned ErrSlow
+		if st.started { // set by an inline call that returned NeedsGoroutine
 			defer func() { c.active-- }()
 		}
 		c.reject(st, c.s.cfg.ErrBusy)

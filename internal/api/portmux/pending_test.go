@@ -13,7 +13,7 @@ type fakeConn struct {
 
 func (c *fakeConn) Close() error { c.closed++; return nil }
 
-func TestR28OldestPendingConnectionIsEvicted(t *testing.T) {
+func TestOldestPendingConnectionIsEvicted(t *testing.T) {
 	l := newPending(3)
 	conns := make([]*fakeConn, 6)
 	for i := range conns {

@@ -129,6 +129,12 @@ func (p *Port) Marked() net.Listener { return p.marked }
 // Protocols returns the protocols that the port serves.
 func (p *Port) Protocols() Protocols { return p.cfg.Protocols }
 
+// AcceptsTLS reports whether the port accepts TLS connections.
+func (p *Port) AcceptsTLS() bool { return p.cfg.TLS != nil }
+
+// AcceptsPlaintext reports whether the port accepts connections without TLS.
+func (p *Port) AcceptsPlaintext() bool { return p.cfg.TLS == nil || p.cfg.Plain }
+
 // Drain stops accepting and closes the unclassified connections, which have not sent a request yet.
 // It returns when they are closed. The per-protocol listeners stay open.
 func (p *Port) Drain() error {

@@ -241,9 +241,9 @@ func TestHalfOpenConnections(t *testing.T) {
 	}
 }
 
-// TestR28HandshakesAreBounded checks that stalled handshakes time out and are reported, and that a
+// TestHandshakesAreBounded checks that stalled handshakes time out and are reported, and that a
 // connection beyond MaxUndecided evicts the oldest one.
-func TestR28HandshakesAreBounded(t *testing.T) {
+func TestHandshakesAreBounded(t *testing.T) {
 	cert, _ := certificate(t)
 	synctest.Test(t, func(t *testing.T) {
 		inner := newPipeListener()

@@ -153,9 +153,9 @@ func (m *fakeMember) promoteIfAny() {
 	}
 }
 
-// TestR25ChangesAreForTheConfigurationThatWasSeen injects a concurrent membership change between
+// TestChangesAreForTheConfigurationThatWasSeen injects a concurrent membership change between
 // planning a change and applying it.
-func TestR25ChangesAreForTheConfigurationThatWasSeen(t *testing.T) {
+func TestChangesAreForTheConfigurationThatWasSeen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newFakeMember()
 		s, _ := startService(t, m, nil)

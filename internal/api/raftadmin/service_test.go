@@ -206,8 +206,8 @@ func TestAwaitUnknownToken(t *testing.T) {
 	}
 }
 
-// TestR27EveryMethodRequiresAdmin calls every method of the service as an unauthorized user.
-func TestR27EveryMethodRequiresAdmin(t *testing.T) {
+// TestEveryMethodRequiresAdmin calls every method of the service as an unauthorized user.
+func TestEveryMethodRequiresAdmin(t *testing.T) {
 	m := newFakeMember()
 	s, _ := startService(t, m, func() { t.Error("the member was stopped") })
 	allowed, err := s.VerifyLeader(t.Context(), nil)

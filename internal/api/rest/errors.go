@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/engine"
+	"github.com/kvorum/kvorum/internal/server/access"
 	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/audit"
 	"github.com/kvorum/kvorum/internal/server/local"
@@ -292,6 +293,10 @@ var table = []struct {
 			http.StatusServiceUnavailable, "unreadable",
 			"this member's database is corrupt or unreadable: use another member",
 		},
+	},
+	{
+		access.ErrUnconfirmed,
+		apiError{http.StatusServiceUnavailable, "no_leader", access.ErrUnconfirmed.Error()},
 	},
 	{
 		local.ErrJoining,

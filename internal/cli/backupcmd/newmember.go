@@ -3,7 +3,6 @@ package backupcmd
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -33,7 +32,7 @@ func addNewMemberFlags(cmd *cobra.Command) func() (*config.Config, server.Config
 				args = append(args, "--"+name+"="+f.Value.String())
 			}
 		}
-		flags, err := cmdutil.LoadFlags(config.Serve, args)
+		flags, err := config.LoadFlags(config.Serve, args)
 		if err != nil {
 			return nil, server.Config{}, &usage.Error{Err: err}
 		}

@@ -195,6 +195,13 @@ func (c *restoreCommand) review(l *restore.Loaded, source *restore.Archive) erro
 	if err := c.Clusters(c.all).FromArchive(c.Cmd.Context(), l, source); err != nil {
 		return err
 	}
+	hasClusters := len(c.Job.Plan.Stores) > 1
+	if c.all && hasClusters && c.revision != 0 && !source.Latest {
+		c.Job.Plan.Losses = append(c.Job.Plan.Losses, fmt.Sprintf("Logical clusters also return "+
+			"to the time of revision %d, and lose their writes between that revision and the "+
+			"next. To keep those writes, pass --at with a time just before revision %d.",
+			c.revision, c.revision+1))
+	}
 	return c.approveFence(source.Target, l.Cluster, source.End)
 }
 

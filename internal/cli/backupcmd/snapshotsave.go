@@ -18,11 +18,11 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
-	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/clusterops"
 	"github.com/kvorum/kvorum/internal/recovery/snapshotfile"
 	"github.com/kvorum/kvorum/internal/server/maintenance"
+	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -44,13 +44,15 @@ func newSnapshotSaveCommand() *cobra.Command {
 continues to accept writes.
 
 The snapshot comes from the first endpoint that a quorum confirms to be current. If there is none,
-the command saves what a member has, and warns that the snapshot may be stale.
+the command saves what a member has, and warns that the snapshot may be stale. After a crash, it
+also reports the number of the member's last Raft log entries that no leader has confirmed.
 
 FILE has no data of logical clusters. With --all, FILE is a new directory that receives one snapshot
 of the root and one of each logical cluster. The exit status is then 1 if any of them is missing.
 
 FILE is verified and never incomplete. Without --all, it then replaces an existing FILE. If that
-holds another cluster or later writes, it is renamed to FILE.kept-CLUSTER-ID instead.
+holds another cluster or later writes, it is renamed to FILE.kept-CLUSTER-ID instead. Three such
+files are kept; a fourth replaces the one with the fewest writes.
 If the process is killed, it leaves a FILE.part-... file, which you can delete.
 
 --timeout limits the wait for the member's first response, not the whole transfer.`,
@@ -75,6 +77,9 @@ type savedSnapshot struct {
 	*snapshotfile.Saved
 	// Stale is set if no quorum confirmed that the snapshot has all acknowledged writes.
 	Stale bool `json:"stale,omitempty"`
+	// Unconfirmed counts the Raft log entries that the member may have served before a crash, and
+	// that the snapshot lacks.
+	Unconfirmed uint64 `json:"unconfirmed_entries,omitempty"`
 	// LeftOut lists the logical clusters that were not saved.
 	LeftOut []string `json:"left_out,omitempty"`
 }
@@ -88,7 +93,7 @@ func (c *snapshotSaveCommand) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	defer conn.Close()
-	ctx, stop := daemon.NotifyHangup(cmd.Context()) // remove the temporary file on a hangup, too
+	ctx, stop := procgroup.NotifyHangup(cmd.Context()) // remove the temporary file on a hangup, too
 	defer stop()
 	if err := c.reach(ctx, conn); status.Code(err) == codes.Unimplemented && !c.all &&
 		c.cluster == "" {
@@ -160,14 +165,21 @@ func (c *snapshotSaveCommand) findCurrent(ctx context.Context) *client.Client {
 func (c *snapshotSaveCommand) print(cmd *cobra.Command, saved []savedSnapshot) error {
 	for _, s := range saved {
 		if !c.output.JSON() {
+			// The format of etcd 3.5 and earlier has no storage version.
 			fmt.Fprintf(cmd.OutOrStdout(), "saved %s, %s, version %s\n", s.File,
-				terminal.Size(s.SizeBytes), s.Version)
+				terminal.Size(s.SizeBytes), cmp.Or(s.Version, "before 3.6"))
 		}
 		warnKept(cmd, s.File, s.Kept)
 		if s.Stale {
 			fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: %s may be stale, because no quorum "+
 				"confirmed it: check \"kvorum status\", and pass all members to --endpoints\n",
 				s.File)
+		}
+		if s.Unconfirmed > 0 {
+			fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: %s lacks the last %s from before the "+
+				"member's restart, which no leader has confirmed: keep the data directory, from "+
+				"which \"kvorum recover\" restores every entry\n", s.File,
+				textutil.Pluralize(s.Unconfirmed, "Raft log entry"))
 		}
 		if len(s.LeftOut) > 0 && !c.all {
 			fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: %s leaves out the data of %s: for a "+
@@ -190,6 +202,10 @@ func warnKept(cmd *cobra.Command, path string, kept *snapshotfile.Kept) {
 		fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: kept the previous %s as %s, because %s: "+
 			"check --endpoints, and that the cluster has not lost its data\n", path, kept.File,
 			kept.Reason)
+	}
+	if kept != nil && kept.Deleted != "" {
+		fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: deleted %s, the kept file with the "+
+			"fewest writes: rename a kept file to protect it\n", kept.Deleted)
 	}
 }
 
@@ -226,7 +242,8 @@ func (s *snapshotSaver) saveRoot(ctx context.Context, path string) ([]savedSnaps
 		names = append(names, e.Name)
 	}
 	slices.Sort(names)
-	return []savedSnapshot{{saved, s.stale, slices.Compact(names)}}, nil
+	saved.Stale, saved.LeftOut = s.stale, slices.Compact(names)
+	return []savedSnapshot{saved}, nil
 }
 
 // saveAll saves all stores. It keeps the directory if only logical clusters fail.
@@ -284,10 +301,11 @@ func (s *snapshotSaver) saveCluster(
 ) (saved savedSnapshot, err error) {
 	ctx = metadata.AppendToOutgoingContext(ctx, maintenance.SnapshotClusterKey,
 		fmt.Sprintf("%x", id))
-	saved.Saved, err = s.download(ctx, path, id)
-	if saved.Stale = status.Code(err) == codes.FailedPrecondition; saved.Stale {
+	saved, err = s.download(ctx, path, id)
+	if status.Code(err) == codes.FailedPrecondition {
 		ctx = metadata.AppendToOutgoingContext(ctx, maintenance.SnapshotStaleKey, "true")
-		saved.Saved, err = s.download(ctx, path, id)
+		saved, err = s.download(ctx, path, id)
+		saved.Stale = true
 	}
 	return saved, err
 }
@@ -295,17 +313,22 @@ func (s *snapshotSaver) saveCluster(
 // download saves one snapshot. Unless cluster is 0, the snapshot must be of that logical cluster.
 func (s *snapshotSaver) download(
 	ctx context.Context, path string, cluster uint64,
-) (*snapshotfile.Saved, error) {
+) (saved savedSnapshot, err error) {
 	stream, err := s.conn.Snapshot(ctx)
 	if err != nil {
-		return nil, err
+		return saved, err
 	}
 	defer stream.Close()
-	return snapshotfile.Save(func() (*pb.SnapshotResponse, error) {
+	saved.Saved, err = snapshotfile.Save(func() (*pb.SnapshotResponse, error) {
 		piece, err := stream.Next()
-		if err == nil && cluster != 0 && piece.GetHeader().GetClusterId() != cluster {
-			err = errNoClusterSnapshots
+		if err != nil {
+			return nil, err
 		}
-		return piece, err
+		if cluster != 0 && piece.GetHeader().GetClusterId() != cluster {
+			return nil, errNoClusterSnapshots
+		}
+		saved.Unconfirmed = max(saved.Unconfirmed, maintenance.UnconfirmedOf(piece))
+		return piece, nil
 	}, path, s.bar.Show)
+	return saved, err
 }

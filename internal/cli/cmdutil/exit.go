@@ -6,9 +6,6 @@ import (
 	"io"
 	"os"
 
-	"github.com/spf13/cobra"
-
-	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/textutil"
@@ -36,18 +33,6 @@ type HintedError struct {
 func (e HintedError) Error() string { return e.Err.Error() }
 
 func (e HintedError) Unwrap() error { return e.Err }
-
-// RestrictHint attaches a hint to err that mentions only flags that are usable with the failed
-// command.
-func RestrictHint(cmd *cobra.Command, err error) error {
-	if err == nil || cmd == nil || errors.As(err, new(HintedError)) {
-		return err
-	}
-	return HintedError{err, errhint.Usable(errhint.For(err), func(flag string) bool {
-		// A hint may also refer to the flags of a member.
-		return cmd.Flag(flag) != nil || config.Lookup(flag) != nil
-	})}
-}
 
 // ExitAfterTempFailure returns store.Options.Fatal for a database in the temporary directory dir.
 // It exits, because its caller may hold locks that are never released.

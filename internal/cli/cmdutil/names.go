@@ -1,25 +1,22 @@
 package cmdutil
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	"github.com/kvorum/kvorum/internal/node/config"
 )
 
 // EtcdName is the name of the command that emulates etcd's command line. The program also runs that
 // command when it is invoked under this name.
 const EtcdName = "etcd"
 
-// CommandLine returns the arguments for the root command. If the binary is invoked as etcd or
-// raftexample, that name is prepended as the subcommand.
+// CommandLine returns the arguments for the root command. If the binary is invoked as etcd,
+// raftexample or raftadmin, that name is prepended as the subcommand.
 func CommandLine(args []string) []string {
 	switch name := strings.TrimSuffix(filepath.Base(args[0]), ".exe"); name {
-	case EtcdName, RaftexampleName:
+	case EtcdName, RaftexampleName, "raftadmin":
 		return append([]string{name}, args[1:]...)
 	}
 	return args[1:]
@@ -31,11 +28,6 @@ const ToolsName = "tools"
 // RaftexampleName is the name of the command that emulates raftexample's command line. The program
 // also runs that command when it is invoked under this name.
 const RaftexampleName = "raftexample"
-
-// LoadFlags reads a member's flags from args, the environment and the configuration file.
-func LoadFlags(dialect config.Dialect, args []string) (*config.Config, error) {
-	return config.Load(config.Input{Dialect: dialect, Arguments: args, Environment: os.Environ()})
-}
 
 // AliasFlag makes cmd accept the name that a flag had in earlier releases.
 func AliasFlag(cmd *cobra.Command, released, current string) {

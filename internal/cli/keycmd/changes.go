@@ -1,6 +1,7 @@
 package keycmd
 
 import (
+	"context"
 	"os"
 	"os/signal"
 	"strings"
@@ -11,8 +12,9 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/keycmd/cdc"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
-	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
+	"github.com/kvorum/kvorum/internal/util/procgroup"
+	"github.com/kvorum/kvorum/internal/util/secret"
 )
 
 // NewChangesCommand returns "kvorum changes".
@@ -27,10 +29,10 @@ func NewChangesCommand() *cobra.Command {
 		Args:    suggest.Exact(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if flags.IsURL() && strings.ContainsAny(flags.To, "@?") { // may hold credentials
-				flags.To = daemon.MaskArgument(flags.To)
+				flags.To = secret.MaskArgument(flags.To)
 			}
 			for i, header := range flags.Headers {
-				flags.Headers[i] = daemon.MaskArgument(header)
+				flags.Headers[i] = secret.MaskArgument(header)
 			}
 			c, err := at.Client()
 			if err != nil {
@@ -42,9 +44,11 @@ func NewChangesCommand() *cobra.Command {
 			brokenPipe := make(chan os.Signal, 1)
 			signal.Notify(brokenPipe, syscall.SIGPIPE)
 			defer signal.Stop(brokenPipe)
-			until := daemon.NotifyHangup
+			until := procgroup.NotifyHangup
 			if flags.To != cdc.Stdout && !flags.IsURL() {
-				until = daemon.NotifyTerminalClosed
+				until = func(ctx context.Context) (context.Context, context.CancelFunc) {
+					return procgroup.NotifyTerminalClosed(ctx, syscall.SIGQUIT)
+				}
 			}
 			ctx, stop := until(cmd.Context())
 			defer stop()

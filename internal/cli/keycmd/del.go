@@ -35,7 +35,7 @@ func NewDelCommand() *cobra.Command {
 keys deleted. Deleting a key that does not exist is not an error.
 
 An empty KEY with --prefix selects all keys in the cluster. On a terminal, the command then prompts
-for confirmation unless you pass --yes.
+for confirmation unless you pass --yes. Afterward, it prints the commands that restore the keys.
 
 To free memory or space, pass --compact. It deletes the keys in batches instead of atomically, so it
 also works when the memory budget is exceeded. It compacts the history of ALL keys, as "kvorum
@@ -81,6 +81,9 @@ func (c *delCommand) run(cmd *cobra.Command, args []string) error {
 	resp, err := c.deleteRange(cmd.Context(), kv, start, end)
 	if err != nil {
 		return fmt.Errorf("del %s: %w", terminal.Quote([]byte(key)), err)
+	}
+	if key == "" && resp.Deleted > 0 && !c.compact {
+		printUndo(cmd.ErrOrStderr(), &c.connect, "", resp.Header.Revision-1)
 	}
 	if c.output.JSON() {
 		return terminal.PrintJSON(cmd.OutOrStdout(), kvtext.DelJSON(resp))

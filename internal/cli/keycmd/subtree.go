@@ -182,6 +182,9 @@ UTF-16. Keys that already have the same value are not written. An updated key ke
 				return explainSubtreeError(err)
 			}
 		}
+		if *prune {
+			change.pruned = &file.Prefix
+		}
 		return change.run(cmd, "", func(s subtree.Source) (*subtree.Plan, error) {
 			return s.PlanImport(cmd.Context(), file, *prune)
 		})

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -28,6 +28,8 @@ type subtreeChange struct {
 	output              terminal.OutputFlag
 	limits              subtree.Limits
 	dryRun, atomic, yes bool
+	// pruned is the prefix of an import with --prune, and otherwise nil.
+	pruned *string
 }
 
 // subtreeResult is the output with -o json.
@@ -58,9 +60,9 @@ func addSubtreeChangeFlags(cmd *cobra.Command) *subtreeChange {
 	flags := cmd.Flags()
 	flags.BoolVar(&c.dryRun, "dry-run", false, "show the changes without applying them")
 	flags.BoolVar(&c.atomic, "atomic", false, "fail unless all changes fit in one transaction")
-	flags.IntVar(&c.limits.TxnOps, "max-txn-ops", server.DefaultMaxTxnOps,
+	flags.IntVar(&c.limits.TxnOps, "max-txn-ops", command.DefaultMaxTxnOps,
 		"maximum operations per transaction; must not exceed the members' --max-txn-ops")
-	flags.IntVar(&c.limits.RequestBytes, "max-request-bytes", server.DefaultMaxRequestBytes,
+	flags.IntVar(&c.limits.RequestBytes, "max-request-bytes", command.DefaultMaxRequestBytes,
 		"maximum size of a transaction; must not exceed the members' --max-request-bytes")
 	return c
 }
@@ -118,6 +120,9 @@ func (c *subtreeChange) run(
 	applied, revision, err := subtree.Apply(cmd.Context(), kv.write, batches,
 		func(n int) { progress.Show("%d of %d changes applied", n, len(plan.Changes)) })
 	progress.End()
+	if c.pruned != nil && plan.Count(subtree.Delete) > 0 {
+		printUndo(cmd.ErrOrStderr(), &c.connect, *c.pruned, plan.Revision)
+	}
 	if err != nil {
 		atLeast := ""
 		if errors.Is(err, client.ErrUnknown) {

@@ -13,7 +13,7 @@ import (
 	"github.com/kvorum/kvorum/client/session"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
-	"github.com/kvorum/kvorum/internal/node/daemon"
+	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -77,7 +77,7 @@ func (c *electCommand) run(cmd *cobra.Command, args []string) error {
 		defer cmdutil.ExitIfCanceled(cmd.Context())() // an observer has nothing to release
 		return c.observe(cmd.Context(), cmd.OutOrStdout(), conn, args[0])
 	}
-	ctx, stop := daemon.NotifyHangup(cmd.Context())
+	ctx, stop := procgroup.NotifyHangup(cmd.Context())
 	defer stop()
 	cmd.SetContext(ctx)
 	return c.campaign(cmd, conn, args[0], args[1], args[2:])

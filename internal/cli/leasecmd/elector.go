@@ -12,7 +12,6 @@ import (
 
 	"github.com/kvorum/kvorum/client/fence"
 	"github.com/kvorum/kvorum/internal/cli/leasecmd/elector"
-	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -79,7 +78,7 @@ func (c *electorCommand) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	defer conn.Close()
-	ctx, stop := daemon.NotifyHangup(cmd.Context())
+	ctx, stop := procgroup.NotifyHangup(cmd.Context())
 	defer stop()
 	return c.Run(ctx, elector.Cluster{
 		Client: conn, Name: "elector/" + c.Namespace + "/" + c.Election, TTL: c.TTL,
@@ -128,7 +127,7 @@ func runElectorGuard(cmd *cobra.Command, args []string) error {
 	if len(args) == 2 {
 		return nil
 	}
-	ctx, stop := daemon.NotifyHangup(cmd.Context())
+	ctx, stop := procgroup.NotifyHangup(cmd.Context())
 	defer stop()
 	run := exec.Command(args[2], args[3:]...) //nolint:gosec // the user supplies the command
 	run.Stdin = cmd.InOrStdin()

@@ -17,8 +17,8 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/session"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
-	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
+	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -139,7 +139,7 @@ func (c *lockCommand) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	defer conn.Close()
-	ctx, stop := daemon.NotifyHangup(cmd.Context())
+	ctx, stop := procgroup.NotifyHangup(cmd.Context())
 	defer stop()
 	cmd.SetContext(ctx)
 	c.errOut = cmd.ErrOrStderr()

@@ -13,7 +13,6 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/session"
-	"github.com/kvorum/kvorum/internal/util/singlelock"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -51,7 +50,7 @@ func acquire(ctx context.Context, c *client.Client, w acquireOptions) (*session.
 	if w.HasCommand {
 		cfg.Notice = cfg.TTL / 4
 	}
-	s, err := session.Open(singlelock.Mark(ctx), c, cfg)
+	s, err := session.Open(ctx, c, cfg)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -81,7 +81,7 @@ func runEtcd(cmd *cobra.Command, args []string) error {
 	if slices.Contains(args, dryRunArgument) {
 		return printForcedPlan(cmd, config.Etcd, args)
 	}
-	flags, err := cmdutil.LoadFlags(config.Etcd, args)
+	flags, err := config.LoadFlags(config.Etcd, args)
 	switch {
 	case errors.Is(err, config.ErrUsage):
 		return usage.Errorf("%w (%s --help lists all flags)", err, etcdCommand())

@@ -27,7 +27,7 @@ func printForcedPlan(cmd *cobra.Command, dialect config.Dialect, args []string) 
 	if err := parser.Flags().Parse(args); err != nil {
 		return usage.Errorf("%w (see %s --help)", err, cmd.CommandPath())
 	}
-	flags, err := cmdutil.LoadFlags(dialect, append(memberArgs, parser.Flags().Args()...))
+	flags, err := config.LoadFlags(dialect, append(memberArgs, parser.Flags().Args()...))
 	if err != nil {
 		return usage.Errorf("%w", err)
 	}

@@ -39,7 +39,8 @@ for --remove and --rotate-ca.`,
   kvorum init prod d=10.0.0.4
   kvorum init prod --client prometheus
   kvorum init prod --renew
-  kvorum init prod --remove prometheus`,
+  kvorum init prod --remove prometheus
+  kvorum init prod --unrevoke prometheus`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 || args[0] == "" || strings.Contains(filepath.Base(args[0]), "=") {
 				return usage.Errorf("DIR is missing: specify a directory before the members")
@@ -48,10 +49,10 @@ for --remove and --rotate-ca.`,
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if mergeConfig {
-				return runMergeConfig(cmd.OutOrStdout(), args)
+				return runMergeConfig(cmd.OutOrStdout(), cmd.ErrOrStderr(), args)
 			}
 			if checkInstall {
-				return runCheckInstall(args)
+				return runCheckInstall(cmd.Context(), cmd.ErrOrStderr(), args)
 			}
 			if r.ValidFor <= 0 {
 				return usage.Errorf("invalid --valid-for %v: must be positive", r.ValidFor)
@@ -88,6 +89,8 @@ for --remove and --rotate-ca.`,
 		"add this `HOST`, such as a load balancer, to the server certificates")
 	f.StringArrayVar(&r.Remove, "remove", nil,
 		"delete the member or client with this `NAME` from DIR, and revoke its certificates")
+	f.StringArrayVar(&r.Unrevoke, "unrevoke", nil,
+		"undo the latest --remove of this `NAME`, or the revocation of this certificate file")
 	addRotationFlags(f, &r)
 	f.BoolVar(&r.Renew, "renew", false, "reissue the certificates of all members and clients")
 	r.ValidFor = 365 * day
@@ -113,6 +116,7 @@ func printInitSteps(out io.Writer, dir string, r provision.Request, result provi
 	fmt.Fprintf(out, "%s %s. Keep it private, and back it up.\n", path(""), state)
 	printExpiry(out, dir, result)
 	printRevocations(out, dir, result, replacesAllMembers(r, result))
+	printWithdrawals(out, result)
 	for _, name := range r.Clients {
 		fmt.Fprintf(out, "\nGive the client %s these files: %s %s %s\n", name, path("ca.crt"),
 			path("clients/"+name+".crt"), path("clients/"+name+".key"))
@@ -120,6 +124,8 @@ func printInitSteps(out io.Writer, dir string, r provision.Request, result provi
 			"  kvorum user add %s --no-password\n  kvorum user grant-role %[1]s ROLE\n", name)
 		fmt.Fprintln(out, "A client of the JSON gateway, such as Patroni, also needs a password: "+
 			"omit --no-password.")
+		fmt.Fprintln(out, "Patroni must be 4.1.1 or newer, because older releases send requests "+
+			"without credentials.")
 	}
 	membersChanged := slices.ContainsFunc(result.Written, func(name string) bool {
 		return strings.Contains(name, "/") && !strings.HasPrefix(name, "clients/")

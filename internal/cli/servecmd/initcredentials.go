@@ -17,7 +17,8 @@ import (
 
 func addRotationFlags(f *pflag.FlagSet, r *provision.Request) {
 	f.StringVar(&r.RotateCA, "rotate-ca", "",
-		"perform this `STEP` of replacing both CAs: trust, then switch, then finish")
+		"perform this `STEP` of replacing both CAs: trust, then switch, then finish; "+
+			"undo returns to the previous step")
 	f.BoolVar(&r.RotateArchiveKey, "rotate-archive-key", false,
 		"encrypt new backups with a new key, and keep the old keys for reading")
 	f.StringVar(&r.RebuildFrom, "rebuild-from", "",
@@ -67,7 +68,7 @@ func printRevocations(out io.Writer, dir string, result provision.Result, allMov
 	}
 	fmt.Fprintln(out, "They remain valid until you install one of the members below, which passes "+
 		"the list on to all.")
-	if result.Rotation != nil {
+	if result.Rotation != nil && result.Rotation.Keyless {
 		fmt.Fprintln(out, "A member that has missed a step of the CA rotation may ignore the list "+
 			"until you install it too.")
 	}
@@ -84,6 +85,20 @@ func printRevocations(out io.Writer, dir string, result provision.Result, allMov
 	if result.Settings["archive"] != "" {
 		fmt.Fprintf(out, "  kvorum init %s --rotate-archive-key\n",
 			cmdutil.ShellWord(filepath.Clean(dir)))
+	}
+}
+
+// printWithdrawals prints when the withdrawal of a revocation takes effect.
+func printWithdrawals(out io.Writer, result provision.Result) {
+	if len(result.Unrevoked) == 0 {
+		return
+	}
+	fmt.Fprintf(out, "\nWithdrew the revocation of %s. The certificates are accepted again once you "+
+		"install one of\nthe members below. Members with release 0.6.0 keep rejecting them.\n",
+		strings.Join(result.Unrevoked, ", "))
+	if result.Rotation != nil && result.Rotation.Keyless {
+		fmt.Fprintln(out, "A revocation from before this CA rotation stays, because only the old "+
+			"CAs could withdraw it.")
 	}
 }
 
@@ -115,10 +130,13 @@ func printRotationSteps(out io.Writer, dir string, r provision.Request, result p
 		return
 	}
 	next := func(step string) {
-		fmt.Fprintf(out, "When \"kvorum status\" reports no difference between the members, run:\n"+
-			"  kvorum init %s --rotate-ca %s\n", path(""), step)
+		fmt.Fprintf(out, "When \"kvorum check production\" reports no member without this step, "+
+			"run:\n  kvorum init %s --rotate-ca %s\n", path(""), step)
 	}
 	switch result.Rotation.Step {
+	case "":
+		fmt.Fprintf(out, "\nThe CA rotation is canceled: give every client the new %s.\n",
+			path("ca.crt"))
 	case provision.StepTrust:
 		fmt.Fprintf(out, "\nCA rotation, step 1 of 3: give every client the new %s, which has "+
 			"both CAs.\n", path("ca.crt"))

@@ -1,6 +1,7 @@
 package servecmd
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -12,7 +13,7 @@ import (
 
 // runMergeConfig implements "kvorum init --merge-config BASE NEXT INSTALLED OUTPUT"; see
 // config.Update. Every install.sh since release 0.6.0 runs it, so the arguments must not change.
-func runMergeConfig(out io.Writer, args []string) error {
+func runMergeConfig(out, errOut io.Writer, args []string) error {
 	if len(args) != 4 {
 		return usage.Errorf("--merge-config requires the files BASE, NEXT, INSTALLED and OUTPUT")
 	}
@@ -23,6 +24,11 @@ func runMergeConfig(out io.Writer, args []string) error {
 		if err != nil {
 			return err
 		}
+	}
+	if config.IsTruncated(files[0], files[2]) {
+		fmt.Fprintf(errOut, "warning: %s is truncated, so it is replaced as a whole: add this "+
+			"machine's own settings again, if it had any\n", args[2])
+		return os.WriteFile(args[3], files[1], 0o600)
 	}
 	merged, differences, err := config.Update(files[0], files[1], files[2])
 	if err != nil {
@@ -35,15 +41,24 @@ func runMergeConfig(out io.Writer, args []string) error {
 		} else {
 			fmt.Fprintf(out, "  change %s: %s -> %s\n", d.Key, d.Installed, d.Next)
 		}
+		if d.Conflicts {
+			fmt.Fprintf(errOut, "warning: the directory's new value of %s is not applied, because "+
+				"this machine has its own: to use %s, edit %s\n", d.Key, d.Next, args[2])
+		}
 	}
 	return os.WriteFile(args[3], merged, 0o600)
 }
 
 // runCheckInstall implements "kvorum init --check-install DIR INSTALLED LISTS"; see
-// provision.CheckInstall. As with runMergeConfig, the arguments must not change.
-func runCheckInstall(args []string) error {
+// provision.Installation. As with runMergeConfig, the arguments must not change.
+func runCheckInstall(ctx context.Context, errOut io.Writer, args []string) error {
 	if len(args) != 3 {
 		return usage.Errorf("--check-install requires the paths DIR, INSTALLED and LISTS")
 	}
-	return provision.CheckInstall(args[0], args[1], args[2])
+	in := provision.Installation{Dir: args[0], Installed: args[1], StoredLists: args[2]}
+	warnings, err := in.Check(ctx)
+	for _, warning := range warnings {
+		fmt.Fprintln(errOut, "warning:", warning)
+	}
+	return err
 }

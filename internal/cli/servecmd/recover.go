@@ -185,7 +185,7 @@ func (c *recoverCommand) run(cmd *cobra.Command, _ []string) error {
 	if !cmd.Flags().Changed("fence") { // scripts for releases up to 0.3.0 pass none of these
 		c.Fence = c.All || c.Cluster != "" || c.atRestart
 	}
-	flags, err := cmdutil.LoadFlags(config.Serve, c.args)
+	flags, err := config.LoadFlags(config.Serve, c.args)
 	if err != nil {
 		return usage.Errorf("recover: %w", err)
 	}

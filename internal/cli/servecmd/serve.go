@@ -46,7 +46,7 @@ The exit status is 2 if an address or the data directory cannot be used.`,
 			if slices.Contains(args, dryRunArgument) {
 				return printForcedPlan(cmd, config.Serve, args)
 			}
-			flags, err := cmdutil.LoadFlags(config.Serve, args)
+			flags, err := config.LoadFlags(config.Serve, args)
 			switch {
 			case err != nil:
 				return usage.Errorf("%w (see %s --help for the common flags)", err,

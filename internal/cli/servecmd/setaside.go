@@ -49,7 +49,7 @@ func (f *giveUpFlags) loadConfig() error {
 	if f.configFile == "" {
 		return nil
 	}
-	flags, err := cmdutil.LoadFlags(config.Serve, []string{"--config-file=" + f.configFile})
+	flags, err := config.LoadFlags(config.Serve, []string{"--config-file=" + f.configFile})
 	if err != nil {
 		return usage.Errorf("%w", err)
 	}

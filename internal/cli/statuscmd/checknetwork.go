@@ -145,7 +145,7 @@ func (c *checkNetworkCommand) peerClient() (peers bootstrap.PeerClient, err erro
 	if c.member == nil {
 		return peers, nil
 	}
-	flags, err := cmdutil.LoadFlags(config.Serve, c.member)
+	flags, err := config.LoadFlags(config.Serve, c.member)
 	if err != nil {
 		return peers, err
 	}

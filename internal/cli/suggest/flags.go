@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -29,8 +28,8 @@ var flagAlternatives = map[string]string{
 }
 
 // Flag converts a flag parsing error into a one-line usage error, and suggests the most similar
-// flag for an unknown one.
-func Flag(cmd *cobra.Command, err error) error {
+// flag for an unknown one, unless explain returns a hint for its name.
+func Flag(cmd *cobra.Command, err error, explain func(name string) string) error {
 	if invalid := (*pflag.InvalidValueError)(nil); errors.As(err, &invalid) {
 		return usage.Errorf("invalid value %q for --%s: %s (see %s --help)",
 			invalid.GetValue(), invalid.GetFlag().Name, expectedValue(invalid), cmd.CommandPath())
@@ -78,13 +77,8 @@ func Flag(cmd *cobra.Command, err error) error {
 		return usage.Errorf("unknown flag --cluster: %s (see %s --help)", clusterHint(cmd),
 			cmd.CommandPath())
 	}
-	if f := config.Lookup(name); cmd.Name() == "up" && f != nil {
-		forAll := ""
-		if f.FitsAll() {
-			forAll = "; " + f.Variables()[0] + "=... in the environment sets it for all members"
-		}
-		return usage.Errorf("unknown flag --%s: it is a flag of `kvorum serve`, which runs a "+
-			"single member%s (see %s --help)", name, forAll, cmd.CommandPath())
+	if hint := explain(name); hint != "" {
+		return usage.Errorf("unknown flag --%s: %s (see %s --help)", name, hint, cmd.CommandPath())
 	}
 	return usage.Errorf("unknown flag --%s%s%s (see %s --help)", name,
 		DidYouMean(name, names, "--", max(2, len(name)/2)), childFlagHint(cmd), cmd.CommandPath())

@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
@@ -42,7 +41,7 @@ func synonym(word string, names []string) string {
 func DidYouMean(name string, names []string, prefix string, distanceMax int) string {
 	best, distance := synonym(name, names), 0
 	if best == "" {
-		best, distance = config.Nearest(name, names)
+		best, distance = textutil.Nearest(name, names)
 	}
 	if best == "" || distance > distanceMax {
 		return ""

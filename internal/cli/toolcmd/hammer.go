@@ -5,6 +5,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/node/daemon"
+	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/verify/hammer/runner"
 )
@@ -41,7 +42,7 @@ See docs/reference/hammer.md for the workloads, checks and faults.`,
 			if err := suggest.Commands(cmd, left); err != nil {
 				return err
 			}
-			ctx, stop := daemon.NotifyHangup(cmd.Context())
+			ctx, stop := procgroup.NotifyHangup(cmd.Context())
 			defer stop()
 			return f.Run(ctx, daemon.ReadBuild().String(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
@@ -62,7 +63,7 @@ comma-separated list of endpoints.`,
   kvorum hammer compare a1:2379,a2:2379,a3:2379 b1:2379,b2:2379,b3:2379 --mix put --runs 5`,
 		Args: suggest.Exact("A", "B"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx, stop := daemon.NotifyHangup(cmd.Context())
+			ctx, stop := procgroup.NotifyHangup(cmd.Context())
 			defer stop()
 			return f.Run(ctx, daemon.ReadBuild().String(), args, cmd.OutOrStdout(),
 				cmd.ErrOrStderr())

@@ -44,13 +44,15 @@ port is the client port plus one. If a port is in use, a free one is chosen. Nam
 are stored in --dir, so running the command again restarts the same cluster.
 
 While the cluster is running, use the subcommands from another terminal to stop, start, restart,
-kill, pause, resume, add or remove members.`,
+kill, pause, resume, add or remove members, or to cut the links between them. Lines that begin
+with "raft" report the elections, votes, snapshots and membership changes.`,
 		Example: `  kvorum up
   kvorum up --nodes 5 --dir five
   kvorum up --archive /mnt/backup/kvorum
   kvorum up --witness --dir two
   kvorum up kill node2
   kvorum up start node2
+  kvorum up partition leader
   kvorum up status`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if c.witness == devcluster.LocalWitness && len(args) == 1 { // --witness LOCATION
@@ -87,7 +89,8 @@ kill, pause, resume, add or remove members.`,
 	for _, a := range upActions {
 		cmd.AddCommand(newUpActionCommand(a.action, a.short, a.long, &c.dir))
 	}
-	cmd.AddCommand(newUpStatusCommand(&c.dir), newUpAddCommand(&c.dir), newUpRemoveCommand(&c.dir))
+	cmd.AddCommand(newUpStatusCommand(&c.dir), newUpAddCommand(&c.dir), newUpRemoveCommand(&c.dir),
+		newUpPartitionCommand(&c.dir), newUpHealCommand(&c.dir))
 	return cmd
 }
 
@@ -211,28 +214,28 @@ var upActions = []struct{ action, short, long string }{
 	{"resume", "Resume paused members", "Resume paused members (SIGCONT)."},
 }
 
+const nodeHelp = `NODE is a name, a number, "leader", "follower" or "all".`
+
+func requireNode(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return usage.Errorf("%s requires a node name or \"all\"", cmd.CommandPath())
+	}
+	return nil
+}
+
 func newUpActionCommand(action, short, long string, dir *string) *cobra.Command {
 	var output terminal.OutputFlag
 	var force bool
 	cmd := &cobra.Command{
 		Use:     action + " NODE...",
 		Short:   short,
-		Long:    long + "\n\nNODE is a name, a number, or \"all\".",
+		Long:    long + "\n\n" + nodeHelp,
 		Example: "  kvorum up " + action + " node2",
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return usage.Errorf("%s requires a node name or \"all\"", cmd.CommandPath())
-			}
-			return nil
-		},
+		Args:    requireNode,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			res, err := devcluster.Send(*dir, devcluster.Request{
+			return runUpRequest(cmd, *dir, output, devcluster.Request{
 				Action: action, Nodes: args, ForceNewCluster: force,
 			})
-			if res.Nodes != nil {
-				err = errors.Join(printStates(cmd.OutOrStdout(), output, res.Nodes), err)
-			}
-			return err
 		},
 	}
 	output.Add(cmd)
@@ -298,8 +301,8 @@ func newUpRemoveCommand(dir *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove NODE",
 		Short: "Remove a member from the local cluster",
-		Long: `Remove a member, given by name or number, from the local cluster in --dir. Its process exits. Its
-data directory is kept until you delete it.`,
+		Long: `Remove a member, given by name, number or role, from the local cluster in --dir. Its process exits.
+Its data directory is kept until you delete it.`,
 		Example: "  kvorum up remove node4",
 		Args:    suggest.Exact("NODE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -322,6 +325,13 @@ func runUpChange(
 	if req.User, req.Password, err = user.Credentials(); err != nil {
 		return err
 	}
+	return runUpRequest(cmd, dir, output, req)
+}
+
+// runUpRequest sends a request to the running cluster and prints the resulting nodes.
+func runUpRequest(
+	cmd *cobra.Command, dir string, output terminal.OutputFlag, req devcluster.Request,
+) error {
 	res, err := devcluster.Send(dir, req)
 	if res.Nodes != nil {
 		err = errors.Join(printStates(cmd.OutOrStdout(), output, res.Nodes), err)

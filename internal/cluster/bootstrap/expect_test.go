@@ -207,10 +207,10 @@ func TestOnlyJoins(t *testing.T) {
 	}
 }
 
-// TestR24NeverTwoClusters checks that at most one cluster is bootstrapped while members start,
+// TestNeverTwoClusters checks that at most one cluster is bootstrapped while members start,
 // crash, restart and lose responses, and DNS returns changing subsets. There are fewer than twice
 // the expected number of members, because two disjoint sets cannot detect each other.
-func TestR24NeverTwoClusters(t *testing.T) {
+func TestNeverTwoClusters(t *testing.T) {
 	begun := 0
 	for seed := range uint64(400) {
 		r := rand.New(rand.NewPCG(seed, 0))

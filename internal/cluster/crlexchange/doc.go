@@ -2,9 +2,10 @@
 // between the machines of a cluster, so that a list that was installed on one applies on all.
 //
 // A member posts its lists to Path on a peer port, and the response has the lists of that peer.
-// Each side adopts those that one of its trusted CAs has signed, so neither has to trust the other.
-// The lists do not pass through the Raft log: they must also reach a machine without a quorum or
-// without data, and must outlast the restore of an earlier state.
+// A list takes effect only if a trusted CA, or an intermediate CA below one, has signed it. The
+// exchange does not depend on the Raft log: the lists must also reach a machine without a quorum or
+// without data, and must outlast the restore of an earlier state. The leader only copies them to
+// the replicated state, so that backups have them.
 //
 // A member exchanges its lists with a peer:
 //
@@ -13,10 +14,14 @@
 //   - Whenever its lists or its CAs have changed, until the peer has responded.
 //   - Once a minute, which covers a peer that has been replaced or reconfigured.
 //
+// A revocation never costs the quorum. The peer port admits a running voter with a revoked
+// certificate until a majority of the voters works without it. The client ports make no exception.
+//
 // The adopted lists and the peers' URLs are stored in the data directory.
 //
 // # Goroutines
 //
 //	run          one per Exchange; exits on Close
+//	runBackup    likewise
 //	exchangeWith at most one per peer URL; exits after bootstrap.ProbeTimeout, or on Close
 package crlexchange

@@ -2,12 +2,15 @@ package crlexchange
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"log/slog"
 	"math/big"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -66,9 +69,24 @@ func (m *machine) start(peers ...string) {
 		File: m.file(), Logger: slog.New(slog.DiscardHandler),
 	})
 	if len(peers) > 0 {
-		x.Attach(func() []string { return peers })
+		x.Attach(&fakeMember{peers: []Peer{{URLs: peers}}})
 	}
 	m.exchange.Store(x)
+}
+
+// fakeMember is a voter, and always the leader.
+type fakeMember struct {
+	peers      []Peer
+	replicated atomic.Pointer[[][]byte]
+}
+
+func (m *fakeMember) Peers() ([]Peer, bool) { return m.peers, true }
+
+func (m *fakeMember) Replicated() [][]byte { return *cmp.Or(m.replicated.Load(), new([][]byte)) }
+
+func (m *fakeMember) Replicate(_ context.Context, lists [][]byte) error {
+	m.replicated.Store(&lists)
+	return nil
 }
 
 func (m *machine) file() string { return filepath.Join(m.dataDir, "fixtures", "lists.json") }
@@ -141,6 +159,27 @@ func TestStoredFile(t *testing.T) {
 	if !m.has("1") {
 		t.Error("the corrupt file was not replaced")
 	}
+}
+
+func TestReplicatedStateCarriesTheLists(t *testing.T) {
+	ca := certtest.NewAuthority(t, t.TempDir(), "ca")
+	a, restored, state := newMachine(t, ca, "a"), newMachine(t, ca, "restored"), new(fakeMember)
+	a.start()
+	a.exchange.Load().Attach(state)
+	if lists := a.exchange.Load().ForBackup(); lists != nil {
+		t.Error("a backup has lists although nothing is revoked")
+	}
+	a.install(big.NewInt(1))
+	await(t, "the list is replicated", func() bool { return len(state.Replicated()) > 0 })
+	a.stop()
+
+	restored.start()
+	restored.install(big.NewInt(2))
+	restored.exchange.Load().Attach(state)
+	if !slices.Contains(restored.lists.Entries(), "1") {
+		t.Error("a member would serve clients without the replicated revocation")
+	}
+	await(t, "both lists are replicated", func() bool { return len(state.Replicated()) == 2 })
 }
 
 func TestMessageLimit(t *testing.T) {

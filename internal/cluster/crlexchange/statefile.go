@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"reflect"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -18,16 +19,27 @@ import (
 type state struct {
 	Lists message  `json:"lists"`
 	Peers []string `json:"peers"`
+	// Voters has the URLs of each other voter. Release 0.6.0 omits it.
+	Voters [][]string `json:"voters,omitempty"`
+	// CutOff and ClientChains have link.isCutOff and link.client, by URL.
+	CutOff       []string            `json:"cutOff,omitempty"`
+	ClientChains map[string][][]byte `json:"clientChains,omitempty"`
 }
 
-// StoredLists returns the lists in a Config.File, in DER and unverified. It returns none if the
-// file is unusable, which the member logs.
-func StoredLists(path string) (all [][]byte) {
+// Stored returns the lists in a Config.File, in DER and unverified, and the peer URLs of each other
+// voter, without those that are cut off. It returns none if the file is unusable, which the member
+// logs.
+func Stored(path string) (lists [][]byte, voters [][]string) {
 	file := stateFile{fs: vfs.Default, path: path, log: slog.New(slog.DiscardHandler)}
-	for _, lists := range file.load().Lists {
-		all = append(all, lists...)
+	s := file.load()
+	if s.Voters == nil {
+		s.Voters = slices.Collect(slices.Chunk(s.Peers, 1))
 	}
-	return all
+	isCutOff := func(url string) bool { return slices.Contains(s.CutOff, url) }
+	for _, urls := range s.Voters {
+		voters = append(voters, slices.DeleteFunc(slices.Clone(urls), isCutOff))
+	}
+	return s.Lists.lists(), voters
 }
 
 // stateFile reads and writes Config.File. Its errors are only logged: the peers have the lists too,
@@ -39,9 +51,9 @@ type stateFile struct {
 
 	// isLoaded is set once the file has been read, or is known not to exist.
 	isLoaded bool
-	// savedVersion and savedPeers describe the last successful write.
+	// savedVersion and saved, which lacks the lists, describe the last successful write.
 	savedVersion uint64
-	savedPeers   []string
+	saved        state
 	// isFailing is set from a logged error until the next successful write.
 	isFailing bool
 }
@@ -70,7 +82,9 @@ func (f *stateFile) read() ([]byte, error) {
 
 // save writes the file unless it is current, or has yet to be loaded.
 func (f *stateFile) save(s state, version uint64) {
-	isCurrent := version == f.savedVersion && slices.Equal(s.Peers, f.savedPeers)
+	rest := s
+	rest.Lists = nil
+	isCurrent := version == f.savedVersion && reflect.DeepEqual(rest, f.saved)
 	if isCurrent || !f.isLoaded {
 		return
 	}
@@ -78,7 +92,7 @@ func (f *stateFile) save(s state, version uint64) {
 		f.warn("failed to store the revocation lists; retrying", err)
 		return
 	}
-	f.savedVersion, f.savedPeers, f.isFailing = version, s.Peers, false
+	f.savedVersion, f.saved, f.isFailing = version, rest, false
 }
 
 func (f *stateFile) write(s state) error {

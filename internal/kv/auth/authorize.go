@@ -264,4 +264,7 @@ type Unguarded struct {
 	Basic bool
 	// Maintenance covers Status and MoveLeader.
 	Maintenance bool
+	// Disruptive is false if only reads and lease renewals among those requests are unguarded. The
+	// list of leases then stays guarded too, because it would let anyone renew every lease.
+	Disruptive bool
 }

@@ -23,9 +23,9 @@ func authorize(s *auth.State, id auth.Identity, req proto.Message, leases auth.L
 	return command.OperationOf(req).Authorize(s, id, leases)
 }
 
-// TestR27EveryRequestHasARule checks that root may send every request of InternalRaftRequest, that
+// TestEveryRequestHasARule checks that root may send every request of InternalRaftRequest, that
 // anonymous callers may send only three, and that an unknown request is denied.
-func TestR27EveryRequestHasARule(t *testing.T) {
+func TestEveryRequestHasARule(t *testing.T) {
 	s := enabled(t)
 	fields := (&pb.InternalRaftRequest{}).ProtoReflect().Descriptor().Fields()
 	for i := range fields.Len() {
@@ -70,9 +70,9 @@ func opTxn(ops ...*pb.RequestOp) *pb.RequestOp {
 	}
 }
 
-// TestR27AllPartsOfARequest checks, for each part of a request that needs a permission, which of
+// TestAllPartsOfARequest checks, for each part of a request that needs a permission, which of
 // the users reader, writer and both are authorized.
-func TestR27AllPartsOfARequest(t *testing.T) {
+func TestAllPartsOfARequest(t *testing.T) {
 	b, z, open := []byte("b"), []byte("z"), []byte{0}
 	ops := func(ops ...*pb.RequestOp) *pb.InternalRaftRequest {
 		return &pb.InternalRaftRequest{Txn: &pb.TxnRequest{Success: ops}}
@@ -243,9 +243,9 @@ func TestR27AllPartsOfARequest(t *testing.T) {
 	}
 }
 
-// TestR26OldRevision checks that credentials from an older auth revision are rejected, except, as
-// in etcd, for root's administrative requests.
-func TestR26OldRevision(t *testing.T) {
+// TestOldAuthRevisionIsRejected checks that credentials from an older auth revision are rejected,
+// except, as in etcd, for root's administrative requests.
+func TestOldAuthRevisionIsRejected(t *testing.T) {
 	s := enabled(t)
 	old := as(s, "both")
 	oldRoot := as(s, "root")

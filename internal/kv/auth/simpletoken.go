@@ -208,6 +208,14 @@ func (t *SimpleTokens) User(token string) (string, bool) {
 	return st.user, true
 }
 
+// IsReplayed reports whether a token is valid only for the grace period of Expire.
+func (t *SimpleTokens) IsReplayed(token string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e := t.tokens[token]
+	return e != nil && e.Value.(*simpleToken).final
+}
+
 // Len returns the number of tokens, including expired ones that have not been removed yet.
 func (t *SimpleTokens) Len() int {
 	t.mu.Lock()

@@ -165,6 +165,11 @@ func RevokeRequest(user, token string) *pb.InternalRaftRequest {
 	}}
 }
 
+// IsRevocation reports whether r is the request of a RevokeRequest, and not a login.
+func IsRevocation(r *pb.InternalAuthenticateRequest) bool {
+	return strings.Contains(r.SimpleToken, revokeMark)
+}
+
 func (w *Writer) enable() error {
 	if w.state.enabled {
 		return nil

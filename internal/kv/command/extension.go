@@ -43,6 +43,8 @@ type Extension struct {
 	Autopilot *Autopilot
 	// Catalog, if not nil, changes the catalog of logical clusters.
 	Catalog *CatalogChange
+	// Revocations, if not nil, replaces the stored certificate revocation lists.
+	Revocations *Revocations
 }
 
 const (

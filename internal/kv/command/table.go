@@ -248,6 +248,21 @@ var table = []*row{
 		describe:  (*CatalogChange).describe,
 	}),
 
+	// The copy of the certificate revocation lists.
+
+	define(definition[Revocations]{
+		field:     2040,
+		extension: func(e *Extension) *Revocations { return e.Revocations },
+		encode:    (*Revocations).encode,
+		decode: func(e *Extension, b []byte) bool {
+			e.Revocations = decodeRevocations(b)
+			return e.Revocations != nil
+		},
+		level:     RevocationsLevel,
+		authorize: root[Revocations],
+		describe:  (*Revocations).describe,
+	}),
+
 	// Keys.
 
 	define(definition[pb.PutRequest]{

@@ -4,13 +4,20 @@ import "encoding/binary"
 
 // Pages, sections and directories consist of blocks. A block is a sequence of entries in key order:
 //
-//	bytes shared with the previous key | suffix length | suffix | body length | body
+//	+--------+---------------+--------+-------------+------+
+//	| shared | suffix length | suffix | body length | body |
+//	+--------+---------------+--------+-------------+------+
 //
-// Numbers are unsigned varints.
+// The key is the first shared bytes of the previous key, followed by the suffix. Numbers are
+// unsigned varints. A block can only be read from its start, which is why pages are small.
 
 // blockWriter builds a block.
-type blockWriter struct{ data, lastKey []byte }
+type blockWriter struct {
+	data    []byte // the entries so far
+	lastKey []byte // a copy of the last entry's key; empty in an empty block
+}
 
+// add appends an entry. It copies key and body.
 func (w *blockWriter) add(key, body []byte) {
 	shared := sharedBytes(w.lastKey, key)
 	w.data = binary.AppendUvarint(w.data, uint64(shared))
@@ -21,13 +28,21 @@ func (w *blockWriter) add(key, body []byte) {
 	w.lastKey = append(w.lastKey[:shared], key[shared:]...)
 }
 
-func (w *blockWriter) reset() { w.data, w.lastKey = w.data[:0], w.lastKey[:0] }
+// reset starts a new block in the same memory.
+func (w *blockWriter) reset() {
+	w.data = w.data[:0]
+	w.lastKey = w.lastKey[:0]
+}
 
 // sharedBytes returns the length of the common prefix of two keys.
 func sharedBytes(a, b []byte) int {
-	n, limit := 0, min(len(a), len(b))
-	for n+8 <= limit && binary.LittleEndian.Uint64(a[n:]) == binary.LittleEndian.Uint64(b[n:]) {
-		n += 8
+	const wordBytes = 8
+	limit := min(len(a), len(b))
+	n := 0
+	// Neighboring keys usually share a long prefix, so whole words are compared first.
+	for n+wordBytes <= limit &&
+		binary.LittleEndian.Uint64(a[n:]) == binary.LittleEndian.Uint64(b[n:]) {
+		n += wordBytes
 	}
 	for n < limit && a[n] == b[n] {
 		n++
@@ -42,11 +57,14 @@ type blockReader struct {
 	key, body []byte
 }
 
+// reset moves before the first entry of a block.
 func (r *blockReader) reset(block []byte) {
-	r.decoder, r.key = decoder{rest: block}, r.key[:0]
+	r.decoder = decoder{rest: block}
+	r.key = r.key[:0]
 }
 
-// next moves to the next entry. It returns false at the end, and if the entry is malformed.
+// next moves to the next entry. It returns false at the end, and if the entry is malformed. The
+// field malformed distinguishes the two.
 func (r *blockReader) next() bool {
 	if len(r.rest) == 0 {
 		return false
@@ -62,44 +80,4 @@ func (r *blockReader) next() bool {
 	}
 	r.key = append(r.key[:shared], suffix...)
 	return true
-}
-
-// decoder reads varints and byte strings. After a failure, it returns zeros.
-type decoder struct {
-	rest      []byte
-	malformed bool
-}
-
-func (d *decoder) fail() { d.rest, d.malformed = nil, true }
-
-func (d *decoder) number() uint64 {
-	if len(d.rest) > 0 && d.rest[0] < 0x80 { // most numbers in a page are this small
-		n := d.rest[0]
-		d.rest = d.rest[1:]
-		return uint64(n)
-	}
-	n, used := binary.Uvarint(d.rest)
-	if used <= 0 {
-		d.fail()
-		return 0
-	}
-	d.rest = d.rest[used:]
-	return n
-}
-
-func (d *decoder) signed() int64 {
-	n := d.number()
-	return int64(n>>1) ^ -int64(n&1) // the inverse of binary.AppendVarint
-}
-
-// bytes reads a byte string that follows its length.
-func (d *decoder) bytes() []byte {
-	n := d.number()
-	if n > uint64(len(d.rest)) {
-		d.fail()
-		return nil
-	}
-	b := d.rest[:n:n]
-	d.rest = d.rest[n:]
-	return b
 }

@@ -4,7 +4,8 @@ import "encoding/binary"
 
 // Change is one revision of one key.
 type Change struct {
-	Key  []byte
+	Key []byte
+	// Main is the revision, which is positive. Sub orders the changes of one transaction.
 	Main int64
 	Sub  uint32
 	// Deleted is set for a tombstone.
@@ -14,29 +15,38 @@ type Change struct {
 
 	// The remaining fields describe a put. A run stores them only for the latest change of each
 	// key, because reads of older revisions go to the records.
-	Followed               bool // by another change in the same transaction
-	ValueBytes             uint32
-	Create, Version, Lease int64
-	// Value is the value if HasValue is set.
+
+	// Followed is set if the same transaction has a later change.
+	Followed bool
+	// ValueBytes is the length of the value, even if the run does not repeat the value.
+	ValueBytes uint32
+	// Create is the revision that created the key. Version counts the puts from that one on.
+	Create, Version int64
+	// Lease is the ID of the key's lease, or 0.
+	Lease int64
+	// Value is the value if HasValue is set. Invariant: its length is then ValueBytes.
 	Value    []byte
 	HasValue bool
 }
 
-// flags is the first byte of an encoded change. The rest is:
+// flags is the first byte of an encoded change, which is the body of an entry in a page:
 //
-//	main | sub                                            for every change
-//	value length | main - create | version | lease | value   for a put with flagLatest
+//	+-------+------+-----+--------------+---------------+---------+-------+-------+
+//	| flags | main | sub | value length | main - create | version | lease | value |
+//	+-------+------+-----+--------------+---------------+---------+-------+-------+
+//	                     |<-------- the details: only a put with flagLatest ----->|
 //
-// The lease is present only with flagLease, and the value only with flagValue.
+// Numbers are unsigned varints. The lease is present only with flagLease, and the value only with
+// flagValue. Readers decode the flags as a varint too, so the highest bit must stay unused.
 type flags byte
 
 const (
-	flagDeleted flags = 1 << iota
-	flagReplaces
-	flagLatest
-	flagFollowed
-	flagLease
-	flagValue
+	flagDeleted  flags = 1 << iota // Change.Deleted
+	flagReplaces                   // Change.Replaces
+	flagLatest                     // the run has no later change of the key
+	flagFollowed                   // Change.Followed
+	flagLease                      // Change.Lease is not 0
+	flagValue                      // Change.HasValue
 )
 
 // weight returns the effect of a change on the number of existing keys.
@@ -50,6 +60,7 @@ func (f flags) weight() (weight int64) {
 	return weight
 }
 
+// hasDetails reports whether the change is a put, and its key's latest in the run.
 func (f flags) hasDetails() bool { return f&(flagLatest|flagDeleted) == flagLatest }
 
 func flagIf(set bool, f flags) flags {
@@ -70,6 +81,7 @@ func (c *Change) flagsAs(latest bool) flags {
 	return f
 }
 
+// appendBody appends the encoding of c. f must be a result of c.flagsAs.
 func (c *Change) appendBody(b []byte, f flags) []byte {
 	b = append(b, byte(f))
 	b = binary.AppendUvarint(b, uint64(c.Main))
@@ -89,7 +101,7 @@ func (c *Change) appendBody(b []byte, f flags) []byte {
 	return b
 }
 
-// decode sets c from the body of an entry, which it then aliases. It reports whether that is valid.
+// decode sets c from an entry, which c then aliases. It returns false if the body is malformed.
 func (c *Change) decode(key, body []byte) bool {
 	d := decoder{rest: body}
 	f := flags(d.number())
@@ -104,8 +116,10 @@ func (c *Change) decode(key, body []byte) bool {
 		if f&flagLease != 0 {
 			c.Lease = int64(d.number())
 		}
-		c.Value, c.HasValue = d.rest, f&flagValue != 0
+		c.Value = d.rest
+		c.HasValue = f&flagValue != 0
 	}
+	// The value has no terminator, so a truncated or overlong body shows only in its length.
 	wantBytes := 0
 	if c.HasValue {
 		wantBytes = int(c.ValueBytes)

@@ -11,18 +11,23 @@ import (
 // search therefore starts in a compact array with eight bytes of each.
 type endKeys struct {
 	keys []string
-	// prefix is common to all keys, and heads holds the bytes after it.
+	// prefix is common to all keys. Without removing it, keys such as /registry/pods/... would
+	// all have the same head.
 	prefix string
-	heads  []uint64
+	// heads[i] is the result of headOf for the part of keys[i] that follows the prefix.
+	heads []uint64
 }
 
+// newEndKeys indexes keys, and keeps the slice.
 func newEndKeys(keys []string) endKeys {
 	e := endKeys{keys: keys, heads: make([]uint64, len(keys))}
 	if len(keys) == 0 {
 		return e
 	}
 	e.prefix = keys[0]
-	for _, key := range keys { // a malformed directory may be out of order
+	// In a sorted list, the last key would suffice. A malformed directory may be out of order, and
+	// must not cause a panic below.
+	for _, key := range keys {
 		for !strings.HasPrefix(key, e.prefix) {
 			e.prefix = e.prefix[:len(e.prefix)-1]
 		}
@@ -41,17 +46,21 @@ func headOf(s string) uint64 {
 	return binary.BigEndian.Uint64(head[:])
 }
 
-// search returns the position of the first end key that is not before key.
+// search returns the position of the first end key that is not before key, or len(e.keys).
 func (e *endKeys) search(key string) int {
 	rest, inside := strings.CutPrefix(key, e.prefix)
-	switch {
-	case !inside && key < e.prefix:
-		return 0
-	case !inside:
+	// A key without the common prefix sorts before all end keys, or after all of them.
+	if !inside {
+		if key < e.prefix {
+			return 0
+		}
 		return len(e.keys)
 	}
 	head := headOf(rest)
 	return sort.Search(len(e.heads), func(i int) bool {
-		return e.heads[i] > head || e.heads[i] == head && e.keys[i] >= key
+		if e.heads[i] != head {
+			return e.heads[i] > head
+		}
+		return e.keys[i] >= key // the heads cannot order the two keys
 	})
 }

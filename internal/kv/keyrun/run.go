@@ -1,11 +1,8 @@
 package keyrun
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 	"sync/atomic"
 
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
@@ -17,116 +14,34 @@ var ErrMalformed = errors.New("malformed run")
 // ErrMissing is wrapped by the error for a part of a run that is not in the database.
 var ErrMissing = fmt.Errorf("%w: a record is missing", ErrMalformed)
 
-// Run describes a run. It is safe for concurrent use.
+// Run describes a complete run: it is the decoded directory. It is safe for concurrent use, and
+// callers must not modify its fields.
 type Run struct {
+	// ID is chosen by the owner of the runs, and is part of the key of each record.
 	ID uint64
 	// First and Last are the lowest and the highest revision of a change. Without changes, First is
 	// Newest and Last is 0.
 	First, Last int64
 	// Weight is the effect of all changes on the number of existing keys.
 	Weight int64
-	// Changes is their number, KeyBytes the total length of their distinct keys, and SizeBytes the
-	// size of the pages.
-	Changes, KeyBytes, SizeBytes int64
+	// Changes is the number of changes.
+	Changes int64
+	// KeyBytes is the total length of the distinct keys.
+	KeyBytes int64
+	// SizeBytes is the size of the pages before Pebble compresses them.
+	SizeBytes int64
 
-	sections       []section
-	ends           endKeys // of the sections
-	directoryBytes int64
+	sections       []section // in key order; empty if the run has no changes
+	ends           endKeys   // ends.keys[i] is the end key of sections[i]
+	directoryBytes int64     // the estimated memory of sections and ends
+
 	// The records of the first keptSections sections stay in memory once they have been read.
-	keptSections, keptBytes atomic.Int64
+	keptSections atomic.Int64
+	keptBytes    atomic.Int64 // the size of the records that are in memory
 }
 
-// section is an entry of a run's directory. Its record is:
-//
-//	filter length | filter | a block with the span of each page
-type section struct {
-	span
-	weightBefore        int64 // of all earlier sections
-	firstPage, lastPage uint32
-	recordBytes         int64
-	record              atomic.Pointer[sectionContent] // nil unless it is in memory
-}
-
-// sectionContent is the decoded record of a section.
-type sectionContent struct {
-	filter filter
-	pages  []byte // a block
-}
-
-// sectionBytes is the approximate memory of a directory entry, without its key.
-const sectionBytes = 104
-
-// The Pebble key of a run's record is:
-//
-//	Prefix | slot | ID, 8 bytes | page number, 4 bytes | kind
-//
-// A section has the number of its last page, and the directory the highest number. The keys of a
-// run thus ascend as they are written.
-//
-// The slot follows from the ID. Runs that are written at the same time get separate SSTables if
-// tables are split by slot. Splitting them by ID would divide a wide range deletion endlessly.
-const (
-	Prefix = 'j'
-	// FirstSlot is the lowest slot. The keys before it are free for the owner of the runs.
-	FirstSlot = 0xc0
-	slots     = 0x100 - FirstSlot
-
-	idKeyBytes     = 10
-	recordKeyBytes = idKeyBytes + 5
-)
-
-type recordKind byte
-
-const (
-	pageRecord recordKind = iota
-	sectionRecord
-	directoryRecord
-)
-
-func appendIDKey(b []byte, id uint64) []byte {
-	return binary.BigEndian.AppendUint64(append(b, Prefix, FirstSlot+byte(id%slots)), id)
-}
-
-func appendRecordKey(b []byte, id uint64, page uint32, kind recordKind) []byte {
-	return append(binary.BigEndian.AppendUint32(appendIDKey(b, id), page), byte(kind))
-}
-
-// endKeyOf returns a key after all records of a run, and before those of any other.
-func endKeyOf(id uint64) []byte {
-	return appendRecordKey(nil, id, math.MaxUint32, directoryRecord+1)
-}
-
-// Delete adds the deletion of a complete or an unfinished run to the batch.
-func Delete(b pebbledb.Batch, id uint64) error {
-	return b.DeleteRange(appendIDKey(nil, id), endKeyOf(id))
-}
-
-// List returns the IDs of the complete and the unfinished runs in a database.
-func List(from pebbledb.Reader) (ids []uint64, err error) {
-	it, err := from.NewIter(pebbledb.Bounds{
-		Lower: []byte{Prefix, FirstSlot}, Upper: []byte{Prefix + 1},
-	})
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	for ok := it.First(); ok; {
-		key := it.Key()
-		if len(key) != recordKeyBytes {
-			return nil, fmt.Errorf("%w: key %x", ErrMalformed, key)
-		}
-		id := binary.BigEndian.Uint64(key[2:])
-		end := endKeyOf(id)
-		if !bytes.HasPrefix(key, end[:idKeyBytes]) || bytes.Compare(key, end) >= 0 {
-			return nil, fmt.Errorf("%w: key %x", ErrMalformed, key)
-		}
-		ids = append(ids, id)
-		ok = it.SeekGE(end)
-	}
-	return ids, nil
-}
-
-// read appends a record of the run to b.
+// read appends a record of the run to b. It copies the value, so that no iterator pins a block of
+// Pebble's cache.
 func (r *Run) read(b []byte, from pebbledb.Reader, page uint32, kind recordKind) ([]byte, error) {
 	var key [recordKeyBytes]byte
 	value, closer, err := from.Get(appendRecordKey(key[:0], r.ID, page, kind))
@@ -136,101 +51,86 @@ func (r *Run) read(b []byte, from pebbledb.Reader, page uint32, kind recordKind)
 	if err != nil {
 		return b, fmt.Errorf("run %d, page %d: %w", r.ID, page, err)
 	}
-	return append(b, value...), closer.Close()
+	b = append(b, value...) // value is valid only until Close
+	return b, closer.Close()
 }
 
-// Open reads the directory of a run.
+// Open reads the directory of a run. It returns ErrMissing for a run that is unfinished or deleted.
 func Open(from pebbledb.Reader, id uint64) (*Run, error) {
 	r := &Run{ID: id}
-	directory, err := r.read(nil, from, math.MaxUint32, directoryRecord)
+	directory, err := r.read(nil, from, directoryPage, directoryRecord)
 	if err != nil {
 		return nil, err
 	}
-	return r, r.decodeDirectory(directory)
+	err = r.decodeDirectory(directory)
+	if err != nil {
+		return nil, err
+	}
+	return r, nil
 }
 
-// decodeDirectory decodes:
+// storedTotals returns the numbers at the start of the directory. Last and Weight are not stored,
+// because they follow from the sections.
+func (r *Run) storedTotals() []*int64 {
+	return []*int64{&r.First, &r.Changes, &r.KeyBytes, &r.SizeBytes}
+}
+
+// decodeDirectory fills in a Run that has no sections yet. The directory consists of varints and a
+// block:
 //
-//	First | Changes | KeyBytes | SizeBytes | number of sections | a block with each section's
-//	span | number of pages | record length
+//	+-------+---------+----------+-----------+--------------------+-------+
+//	| First | Changes | KeyBytes | SizeBytes | number of sections | block |
+//	+-------+---------+----------+-----------+--------------------+-------+
+//
+// The block has an entry for each section. Its key is the section's end key, and its body is:
+//
+//	+------+-----------------+--------------------------------+
+//	| span | number of pages | length of the section's record |
+//	+------+-----------------+--------------------------------+
 func (r *Run) decodeDirectory(directory []byte) error {
 	d := decoder{rest: directory}
-	for _, n := range []*int64{&r.First, &r.Changes, &r.KeyBytes, &r.SizeBytes} {
+	for _, n := range r.storedTotals() {
 		*n = int64(d.number())
 	}
 	count := d.number()
-	if count > uint64(len(d.rest)) {
-		count = 0
-		d.fail()
+	// Each section takes several bytes. A corrupt count must not cause a huge allocation.
+	if d.malformed || count > uint64(len(d.rest)) {
+		return r.malformedDirectory()
 	}
 	r.sections = make([]section, count)
-	entries := blockReader{decoder: d}
-	firstPage := uint32(0)
 	keys := make([]string, 0, count)
+	entries := blockReader{decoder: d}
+	nextPage := uint32(0)
 	for i := range r.sections {
-		if !entries.next() {
-			entries.fail()
-			break
+		hasEntry := entries.next()
+		if !hasEntry {
+			return r.malformedDirectory()
 		}
-		s, body := &r.sections[i], decoder{rest: entries.body}
-		keys = append(keys, string(entries.key))
-		s.weightBefore, s.firstPage = r.Weight, firstPage
+		s := &r.sections[i]
+		s.weightBefore = r.Weight
+		s.firstPage = nextPage
+		body := decoder{rest: entries.body}
 		s.span = body.span()
-		firstPage += uint32(body.number())
-		s.lastPage = firstPage - 1
+		nextPage += uint32(body.number())
+		s.lastPage = nextPage - 1
 		s.recordBytes = int64(body.number())
-		if body.malformed || firstPage <= s.firstPage {
-			entries.fail()
+		// An iterator relies on ascending page numbers to reach the end of the run.
+		hasPages := nextPage > s.firstPage
+		if body.malformed || !hasPages {
+			return r.malformedDirectory()
 		}
+		keys = append(keys, string(entries.key))
 		r.Weight += s.weight
 		r.Last = max(r.Last, s.newest)
 		r.directoryBytes += sectionBytes + int64(len(entries.key))
 	}
-	if entries.malformed || len(entries.rest) > 0 {
-		return fmt.Errorf("%w: directory of run %d", ErrMalformed, r.ID)
+	if len(entries.rest) > 0 {
+		return r.malformedDirectory()
 	}
 	r.ends = newEndKeys(keys)
 	return nil
 }
 
-// readSection returns the record of a section.
-func (r *Run) readSection(from pebbledb.Reader, i int) (*sectionContent, error) {
-	s := &r.sections[i]
-	if content := s.record.Load(); content != nil {
-		return content, nil
-	}
-	record, err := r.read(nil, from, s.lastPage, sectionRecord)
-	if err != nil {
-		return nil, err
-	}
-	d := decoder{rest: record}
-	f := d.bytes()
-	if len(f) == 0 || len(f)%filterLineBytes != 0 {
-		return nil, fmt.Errorf("%w: section %d of run %d", ErrMalformed, i, r.ID)
-	}
-	content := &sectionContent{filter: f, pages: d.rest}
-	if int64(i) < r.keptSections.Load() && s.record.CompareAndSwap(nil, content) {
-		r.keptBytes.Add(s.recordBytes)
-	}
-	return content, nil
+func (r *Run) malformedDirectory() error {
+	return fmt.Errorf("%w: directory of run %d", ErrMalformed, r.ID)
 }
-
-// KeepSections lets the sections use up to maxBytes of memory, and returns what they leave of it.
-// The other sections are read from Pebble whenever they are needed.
-func (r *Run) KeepSections(maxBytes int64) (leftBytes int64) {
-	kept := 0
-	for kept < len(r.sections) && r.sections[kept].recordBytes <= maxBytes {
-		maxBytes -= r.sections[kept].recordBytes
-		kept++
-	}
-	r.keptSections.Store(int64(kept))
-	for i := kept; i < len(r.sections); i++ {
-		if s := &r.sections[i]; s.record.Swap(nil) != nil {
-			r.keptBytes.Add(-s.recordBytes)
-		}
-	}
-	return maxBytes
-}
-
-// MemoryBytes estimates the memory of the directory and the sections.
-func (r *Run) MemoryBytes() int64 { return r.directoryBytes + r.keptBytes.Load() }

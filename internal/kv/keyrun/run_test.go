@@ -123,7 +123,8 @@ func TestMergedRunAgainstHistory(t *testing.T) {
 			if fmt.Sprint(got) != fmt.Sprint(want) {
 				t.Fatalf("seed %d: got %v, want %v", seed, got, want)
 			}
-			if keys, weights = append(keys, key), append(weights, weight); !want.Deleted {
+			keys, weights = append(keys, key), append(weights, weight)
+			if !want.Deleted {
 				weight++
 			}
 		}
@@ -137,7 +138,8 @@ func TestMergedRunAgainstHistory(t *testing.T) {
 				t.Fatalf("seed %d: wrong result of a search for %q", seed, key)
 			}
 			var got Change
-			if it.Seek(key, main); it.IsAt(key) {
+			it.Seek(key, main)
+			if it.IsAt(key) {
 				got = *it.Change()
 			}
 			want := lastChange(history, key, main)
@@ -243,4 +245,14 @@ func FuzzRun(f *testing.F) {
 			t.Error(err)
 		}
 	})
+}
+
+func TestMergeOfNoRunsIsEmpty(t *testing.T) {
+	c, err := Merge(pebbledb.Reader{}, nil).Next()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if c != nil {
+		t.Fatalf("the merge returned %+v", c)
+	}
 }

@@ -2,12 +2,19 @@ package keyrun
 
 import "encoding/binary"
 
-// span describes a page or a section. It is the body of an entry whose key is the span's end key.
+// span describes a page or a section. It is the body of an entry whose key is the span's end key:
+//
+//	+---------+-----------------+----------------------+
+//	| endMain | weight (signed) | newest << 1 | leased |
+//	+---------+-----------------+----------------------+
+//
+// The numbers are varints. The end is exclusive: it is a position that separates the span's last
+// change from the first change of the next span.
 type span struct {
 	// The span ends before the changes of the end key if endMain is 0. Otherwise it ends among
 	// them, before the one at that revision.
 	endMain int64
-	weight  int64
+	weight  int64 // the sum over all changes
 	newest  int64 // the highest revision
 	leased  bool  // the latest change of a key has a lease
 }
@@ -19,6 +26,7 @@ func (s *span) include(part span) {
 	s.leased = s.leased || part.leased
 }
 
+// appendTo appends the encoding of s.
 func (s span) appendTo(b []byte) []byte {
 	newest := uint64(s.newest) << 1
 	if s.leased {
@@ -29,16 +37,23 @@ func (s span) appendTo(b []byte) []byte {
 	return binary.AppendUvarint(b, newest)
 }
 
+// span is the inverse of span.appendTo.
 func (d *decoder) span() (s span) {
 	s.endMain = int64(d.number())
 	s.weight = d.signed()
 	newest := d.number()
-	s.newest, s.leased = int64(newest>>1), newest&1 != 0
+	s.newest = int64(newest >> 1)
+	s.leased = newest&1 != 0
 	return s
 }
 
 // endsAfter reports whether the span ends after a revision of a key. order compares the span's end
 // key with that key.
 func (s span) endsAfter(order int, main int64) bool {
-	return order > 0 || order == 0 && s.endMain != 0 && main > s.endMain
+	if order != 0 {
+		return order > 0
+	}
+	// The changes of a key descend, so the span has those above endMain.
+	endsWithinKey := s.endMain != 0
+	return endsWithinKey && main > s.endMain
 }

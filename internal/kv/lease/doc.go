@@ -8,6 +8,7 @@
 //
 // An Expirer is active for one term of one leader. It starts once that leader has applied an entry
 // of its own term, and gives every lease the remaining TTL recorded in Table plus a grace period.
+// After a leadership transfer, the previous leader's Handover shortens that time again.
 // It does not delete expired leases. Instead, it returns them in bounded batches, which the caller
 // proposes together with the term, so that a revocation from a deposed leader is rejected when it
 // is applied (R19).

@@ -14,8 +14,11 @@ import (
 // Limits of an Expirer.
 const (
 	// CheckpointInterval is the interval at which the remaining TTL of a long lease is
-	// checkpointed. A lease with less time remaining is not checkpointed.
+	// checkpointed. A lease whose TTL does not exceed it is not checkpointed.
 	CheckpointInterval = 5 * time.Minute
+	// firstCheckpoint is the interval at the start of a term. It then grows with the age of the
+	// term, so that a leader that crashes early has still recorded half of its time.
+	firstCheckpoint = 10 * time.Second
 	// maxBatchLeases limits the length of each list in a Batch.
 	maxBatchLeases = 256
 	// maxBatchKeys limits the number of keys that one Batch deletes. A lease with more keys is the
@@ -36,6 +39,7 @@ type Expirer struct {
 	// starting is true while Start lists the leases. A lease that is missing from items may then
 	// still exist.
 	starting bool
+	began    time.Time // of the term
 	items    map[ID]*item
 	queue    queue
 	pending  map[ID]bool // leases in the batch that is being proposed
@@ -54,6 +58,10 @@ type item struct {
 	expiry     time.Time
 	checkpoint time.Time // time of the next checkpoint; zero if none is due before expiry
 	heapIndex  int       // position in queue; -1 if not queued
+	// long is set if the TTL exceeds CheckpointInterval.
+	long bool
+	// inherited is set while the lease has been neither granted nor renewed in this term.
+	inherited bool
 }
 
 func (i *item) due() time.Time {
@@ -87,7 +95,7 @@ func NewExpirer(keys func(ID) int) *Expirer {
 // leases, and gives each its remaining TTL plus grace.
 func (e *Expirer) Start(now time.Time, term uint64, grace time.Duration, list func() []Lease) {
 	e.mu.Lock()
-	e.term, e.starting = term, true
+	e.term, e.starting, e.began = term, true, now
 	e.items, e.queue, e.pending = make(map[ID]*item), nil, make(map[ID]bool)
 	e.mu.Unlock()
 	// Granted and Revoked already take effect while list runs, so no lease is missed. A lease that
@@ -103,7 +111,10 @@ func (e *Expirer) Start(now time.Time, term uint64, grace time.Duration, list fu
 	e.notifyChanged()
 	for _, l := range leases {
 		if e.items[l.ID] == nil {
-			e.items[l.ID] = &item{id: l.ID, grantIndex: l.GrantIndex, heapIndex: -1}
+			e.items[l.ID] = &item{
+				id: l.ID, grantIndex: l.GrantIndex, heapIndex: -1, inherited: true,
+				long: seconds(l.TTL) > CheckpointInterval,
+			}
 			e.set(e.items[l.ID], now, seconds(l.Left())+grace)
 		}
 	}
@@ -114,7 +125,12 @@ func (e *Expirer) Start(now time.Time, term uint64, grace time.Duration, list fu
 func (e *Expirer) Stop() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.term, e.starting, e.items, e.queue, e.pending = 0, false, nil, nil, nil
+	e.stopLocked()
+}
+
+func (e *Expirer) stopLocked() {
+	e.term, e.starting = 0, false
+	e.items, e.queue, e.pending = nil, nil, nil
 	e.release()
 	e.notifyChanged()
 }
@@ -151,7 +167,8 @@ func (e *Expirer) Granted(now time.Time, l Lease) {
 		i = &item{id: l.ID, heapIndex: -1}
 		e.items[l.ID] = i
 	}
-	i.grantIndex = l.GrantIndex
+	i.grantIndex, i.inherited = l.GrantIndex, false
+	i.long = seconds(l.TTL) > CheckpointInterval
 	delete(e.pending, l.ID) // the batch holds an earlier lease with this ID
 	e.set(i, now, seconds(l.TTL))
 	chans.Signal(e.wake)
@@ -199,6 +216,7 @@ func (e *Expirer) Renew(now time.Time, l Lease) (term uint64, pending <-chan str
 	if e.pending[l.ID] {
 		return e.term, e.settled, nil
 	}
+	i.inherited = false
 	e.set(i, now, seconds(l.TTL))
 	return e.term, nil, nil
 }
@@ -293,8 +311,12 @@ func (e *Expirer) Settle(now time.Time, b Batch, retry time.Duration) {
 // set sets an item's deadlines relative to now, and updates its position in the queue.
 func (e *Expirer) set(i *item, now time.Time, left time.Duration) {
 	i.expiry, i.checkpoint = now.Add(left), time.Time{}
-	if left > CheckpointInterval {
-		i.checkpoint = now.Add(CheckpointInterval)
+	interval := CheckpointInterval
+	if i.inherited { // a lease that is being renewed needs no early checkpoint
+		interval = min(interval, max(firstCheckpoint, now.Sub(e.began)))
+	}
+	if i.long && left > interval {
+		i.checkpoint = now.Add(interval)
 	}
 	if i.heapIndex < 0 {
 		heap.Push(&e.queue, i)

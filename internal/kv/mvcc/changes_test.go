@@ -6,16 +6,20 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
 )
 
 // checkChanges compares Changes and Events for a random selection with a scan of the records.
 func checkChanges(t *testing.T, s *State, from int64, r *rand.Rand, key func(*rand.Rand) []byte) {
 	t.Helper()
 	start, end := key(r), [][]byte{nil, {0}, key(r)}[r.IntN(3)]
-	of := Selection{string(start), string(end), r.IntN(5) == 0, r.IntN(5) == 0}
+	of := Selection{Key: string(start), End: string(end), NoPut: r.IntN(5) == 0,
+		NoDelete: r.IntN(5) == 0}
 	from, limit := max(from, 1), 1+r.IntN(1<<r.IntN(9))
 	to := from + r.Int64N(s.Revision()-from+1)
-	s.maxChangeWork = 1 << r.IntN(19)
+	s.source.Effort.ChangeWork = 1 << r.IntN(19)
 	if from < s.CompactRevision() {
 		if _, _, err := s.Changes(of, from, to, limit); !errors.Is(err, ErrCompacted) {
 			t.Fatalf("from the compacted revision %d: %v", from, err)
@@ -25,12 +29,12 @@ func checkChanges(t *testing.T, s *State, from int64, r *rand.Rand, key func(*ra
 	// Pruning may or may not have removed a change that the compaction revision itself replaced.
 	var got, want []Revision
 	last, replaced := make(map[string]Revision), make(map[Revision]bool)
-	err := eachRecord(s.db.Reader, upTo(to), func(rev Revision, r record) error {
+	err := record.Each(s.db.Reader, record.UpTo(to), func(rev Revision, r record.Record) error {
 		if rev.Main == s.CompactRevision() {
-			replaced[last[string(r.key)]], last[string(r.key)] = true, rev
+			replaced[last[string(r.Key)]], last[string(r.Key)] = true, rev
 		}
-		filtered := r.tombstone && of.NoDelete || !r.tombstone && of.NoPut
-		if rev.Main >= from && intervalOf(start, end).contains(string(r.key)) && !filtered {
+		filtered := (r.Tombstone && of.NoDelete) || (!r.Tombstone && of.NoPut)
+		if rev.Main >= from && index.IntervalOf(start, end).Contains(string(r.Key)) && !filtered {
 			want = append(want, rev)
 		}
 		return nil
@@ -38,7 +42,7 @@ func checkChanges(t *testing.T, s *State, from int64, r *rand.Rand, key func(*ra
 	for at := from; at <= to && err == nil; {
 		changes, next, err := s.Changes(of, at, to, limit)
 		if err != nil || next <= at || next > to+1 ||
-			len(changes) > limit && changes[limit-1].Main != changes[len(changes)-1].Main {
+			(len(changes) > limit && changes[limit-1].Main != changes[len(changes)-1].Main) {
 			t.Fatalf("%d to %d, limit %d: %v, next %d, %v", at, to, limit, changes, next, err)
 		}
 		for at = next; len(changes) > 0; {
@@ -55,7 +59,9 @@ func checkChanges(t *testing.T, s *State, from int64, r *rand.Rand, key func(*ra
 	optional := func(rev Revision) bool { return replaced[rev] }
 	got, want = slices.DeleteFunc(got, optional), slices.DeleteFunc(want, optional)
 	if err != nil || !slices.Equal(got, want) {
-		t.Fatalf("%#v from %d to %d, %+v: %v\ngot  %v\nwant %v", of, from, to, s.disk, err, got, want)
+		t.Fatalf("%#v from %d to %d, %+v: %v\ngot  %v\nwant %v", of, from, to, s.view.Disk, err,
+			got,
+			want)
 	}
 }
 
@@ -78,8 +84,7 @@ func TestChangesOfManyKeys(t *testing.T) {
 		if step%7 == 6 {
 			s = openState(t, s.db, Options{})
 		}
-		s.live.root.check(t, "", "")
-		s.dead.root.check(t, "", "")
+		must(t, s.view.Active.Check())
 		for range 5 {
 			checkChanges(t, s, before, r, key)
 		}
@@ -97,22 +102,47 @@ func TestChangesIgnoreOtherWrites(t *testing.T) {
 			}
 			for i := range 5000 {
 				w.NextTxn()
-				if w.Put(fmt.Appendf(nil, "other/%d", i%100), nil, 0); i == 1000 {
+				w.Put(fmt.Appendf(nil, "other/%d", i%100), nil, 0)
+				if i == 1000 {
 					w.Put([]byte("quiet/0007"), nil, 0)
 				}
 			}
 		})
 		spillAll(t, s)
-		s.maxChangeWork = 200
+		s.source.Effort.ChangeWork = 200
 		if busy, _, err := s.Changes(Selection{Key: "other/1"}, 3, 5002, 99); len(busy) != 50 {
 			t.Errorf("found %d changes of a busy key, %v", len(busy), err)
 		}
 		for _, of := range []Selection{{Key: "quiet/0007"}, {Key: "quiet/", End: "quiet0"}} {
 			changes, next, err := s.Changes(of, 3, s.Revision(), 10)
-			if !slices.Equal(changes, []Revision{{1003, 1}}) || next != s.Revision()+1 ||
-				(s.disk.horizon > 1003) != (indexBytes > 0) {
-				t.Errorf("%+v, %+v: %v, next %d, %v", of, s.disk, changes, next, err)
+			if !slices.Equal(changes, []Revision{{Main: 1003, Sub: 1}}) || next != s.Revision()+1 ||
+				(s.view.Disk.Horizon > 1003) != (indexBytes > 0) {
+				t.Errorf("%+v, %+v: %v, next %d, %v", of, s.view.Disk, changes, next, err)
 			}
 		}
+	}
+}
+
+// TestEventsAtTheCompactionRevision distinguishes a pruned change from a lost record.
+func TestEventsAtTheCompactionRevision(t *testing.T) {
+	s := openState(t, openDB(t), Options{})
+	write(t, s, func(w *Writer) {
+		w.Put([]byte("k"), []byte("replaced"), 0)
+		w.Put([]byte("k"), []byte("retained"), 0)
+	})
+	at := s.Revision()
+	putKeys(t, s, 0, 1)
+	write(t, s, func(w *Writer) { must(t, w.Compact(at)) })
+	pruneAll(t, s)
+	changes := []Revision{{Main: at}, {Main: at, Sub: 1}}
+	events, n, err := s.Events(changes, 1<<20)
+	must(t, err)
+	if n != 2 || len(events) != 1 || events[0].Revision != changes[1] {
+		t.Fatalf("%d changes have the events %+v, want only the second", n, events)
+	}
+
+	must(t, s.db.Delete(record.AppendKey(nil, changes[1])))
+	if _, _, err := s.Events(changes, 1<<20); !errors.Is(err, record.ErrPruned) {
+		t.Errorf("got %v for a lost record, want %v", err, record.ErrPruned)
 	}
 }

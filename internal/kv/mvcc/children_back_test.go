@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/read"
 )
 
 // TestChildrenBackwards checks that paging backward and forward from any position yields all
@@ -29,7 +31,7 @@ func TestChildrenBackwards(t *testing.T) {
 				return
 			}
 			if random.IntN(9) == 0 {
-				key, end = PrefixRange(string(key))
+				key, end = read.PrefixRange(string(key))
 			}
 			if _, _, err := w.DeleteRange(key, end, false); err != nil {
 				t.Fatal(err)
@@ -38,13 +40,14 @@ func TestChildrenBackwards(t *testing.T) {
 	}
 	for range 1000 {
 		b := ListRequest{
-			Delimiter: "/", Revision: random.Int64N(s.meta.revision) + 1, Limit: 1 + random.IntN(5),
+			Delimiter: "/", Revision: random.Int64N(s.view.Meta.Revision) + 1,
+			Limit: 1 + random.IntN(5),
 		}
 		if random.IntN(3) == 0 {
 			b.Prefix = name()
 		}
 		maxSkipped := 5 + random.IntN(100)
-		// read returns the children from the position in b up to, but not including, upTo.
+		// read returns the children from the position in b up to, but not including, UpTo.
 		read := func(b ListRequest, upTo string) (out []string, previous string) {
 			for first := true; ; first = false {
 				level, err := s.children(b, maxSkipped)
@@ -59,7 +62,7 @@ func TestChildrenBackwards(t *testing.T) {
 						out = append(out, fmt.Sprintf("%q", c.Name))
 					}
 				}
-				if !level.More || upTo != "" && level.Next >= upTo {
+				if !level.More || (upTo != "" && level.Next >= upTo) {
 					return out, previous
 				}
 				b.From, b.Back = level.Next, 0
@@ -71,7 +74,8 @@ func TestChildrenBackwards(t *testing.T) {
 			var before []string
 			from := previous
 			b.From, b.Back = from, 1+random.IntN(5)
-			if before, previous = read(b, from); previous >= from {
+			before, previous = read(b, from)
+			if previous >= from {
 				t.Fatalf("from %q back to %q", from, previous)
 			}
 			got = append(before, got...)

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/read"
 )
 
 // TestChildrenMatchRange checks that paginated listings at any revision match a range read of all
@@ -29,7 +31,7 @@ func TestChildrenMatchRange(t *testing.T) {
 				w.Put([]byte(name()), []byte("value"), 0)
 				return
 			}
-			key, end := PrefixRange(name())
+			key, end := read.PrefixRange(name())
 			if _, _, err := w.DeleteRange(key, end, false); err != nil {
 				t.Fatal(err)
 			}
@@ -37,7 +39,8 @@ func TestChildrenMatchRange(t *testing.T) {
 	}
 	for range 500 {
 		b := ListRequest{
-			Delimiter: "/", Revision: random.Int64N(s.meta.revision) + 1, Limit: 1 + random.IntN(3),
+			Delimiter: "/", Revision: random.Int64N(s.view.Meta.Revision) + 1,
+			Limit: 1 + random.IntN(3),
 		}
 		if random.IntN(4) > 0 {
 			b.Prefix = name()
@@ -52,7 +55,8 @@ func TestChildrenMatchRange(t *testing.T) {
 				got = append(got, fmt.Sprintf("%q %d", c.Name, c.Keys))
 				b.After = c.Name
 			}
-			if b.From = ""; random.IntN(2) == 0 {
+			b.From = ""
+			if random.IntN(2) == 0 {
 				b.From = level.Next
 			}
 			more = level.More
@@ -79,7 +83,7 @@ func TestChildrenSkipBudget(t *testing.T) {
 		})
 	}
 	put("a", "m/1", "m/3", "z")
-	old := s.meta.revision
+	old := s.view.Meta.Revision
 	young := make([]string, 0, 1000)
 	for i := range 1000 {
 		young = append(young, fmt.Sprintf("%c/%d", "bm"[i%2], 2000+i))
@@ -95,7 +99,8 @@ func TestChildrenSkipBudget(t *testing.T) {
 		for _, c := range level.Children {
 			got = append(got, fmt.Sprint(c.Name, c.Keys, c.AtLeast))
 		}
-		if b.From = level.Next; !level.More {
+		b.From = level.Next
+		if !level.More {
 			if steps != 2 {
 				t.Errorf("skipping 500 keys with a budget of 300 took %d calls, want 2", steps)
 			}
@@ -109,7 +114,7 @@ func TestChildrenSkipBudget(t *testing.T) {
 
 // naiveChildren computes a listing from a range read of all keys.
 func naiveChildren(t *testing.T, s *State, b ListRequest) (out []string) {
-	key, end := PrefixRange(b.Prefix)
+	key, end := read.PrefixRange(b.Prefix)
 	all, err := s.Range(t.Context(),
 		&pb.RangeRequest{Key: key, RangeEnd: end, Revision: b.Revision})
 	if err != nil {
@@ -196,3 +201,12 @@ func TestKeyHistory(t *testing.T) {
 	})
 	check(0, 2, "[{10 true 10} {8 false 8}] true")
 }
+
+// children is Children with a limit on the skipped keys.
+func (s *State) children(b ListRequest, maxSkipped int) (*Listing, error) {
+	s.source.Effort.SkippedKeys = maxSkipped
+	defer s.resetEffort()
+	return s.Children(b)
+}
+
+func (s *State) resetEffort() { s.source.Effort = read.DefaultEffort }

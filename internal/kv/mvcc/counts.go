@@ -2,26 +2,29 @@ package mvcc
 
 import "sync/atomic"
 
-// Counts holds the number of operations that a State has executed since it was opened. The counts
-// are for monitoring and are not replicated.
+// Counts holds the number of operations that a State has executed since it was opened. They
+// feed the metrics, and estimates such as the recent growth of the database. They are local to a
+// member, so the result of a command must not depend on them.
 type Counts struct {
 	Puts, Deletes, Ranges uint64
 	// PutBytes is the total size of the keys and values that were put.
 	PutBytes uint64
-	// Pruned is the number of compacted revisions removed from the index.
+	// Pruned is the number of compacted revisions that Prune has taken from the queues.
 	Pruned uint64
 }
 
-// counts holds the atomic counters behind Counts.
-type counts struct {
+// counters holds the current values behind Counts. putBytes also paces the summaries.
+type counters struct {
 	puts, deletes, ranges, putBytes, pruned atomic.Uint64
 }
 
 // Counts returns the current values of the counters.
 func (s *State) Counts() Counts {
 	return Counts{
-		Puts: s.counts.puts.Load(), Deletes: s.counts.deletes.Load(),
+		Puts:     s.counts.puts.Load(),
+		Deletes:  s.counts.deletes.Load(),
 		Ranges:   s.counts.ranges.Load(),
-		PutBytes: s.counts.putBytes.Load(), Pruned: s.counts.pruned.Load(),
+		PutBytes: s.counts.putBytes.Load(),
+		Pruned:   s.counts.pruned.Load(),
 	}
 }

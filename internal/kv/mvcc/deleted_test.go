@@ -30,3 +30,10 @@ func TestDeletedIsBounded(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+// deleted is Deleted with a limit on the visited keys.
+func (s *State) deleted(q DeletedRequest, maxVisited int) (DeletedPage, error) {
+	s.source.Effort.SkippedKeys = maxVisited
+	defer s.resetEffort()
+	return s.Deleted(q)
+}

@@ -10,6 +10,9 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/read"
 )
 
 // TestSinceMatchesTwoReads checks that Since, however it is paginated, returns exactly the keys
@@ -27,8 +30,8 @@ func TestSinceMatchesTwoReads(t *testing.T) {
 			}
 		})
 	}
-	read := func(prefix string, revision int64) map[string]string {
-		key, end := PrefixRange(prefix)
+	pairsAt := func(prefix string, revision int64) map[string]string {
+		key, end := read.PrefixRange(prefix)
 		all, err := s.Range(t.Context(),
 			&pb.RangeRequest{Key: key, RangeEnd: end, Revision: revision})
 		if err != nil {
@@ -43,14 +46,14 @@ func TestSinceMatchesTwoReads(t *testing.T) {
 	for range 500 {
 		q := DiffRequest{
 			Prefix: []string{"", "a/", "b/"}[random.IntN(3)], Limit: 1 + random.IntN(5),
-			Revision: 1 + random.Int64N(s.meta.revision),
+			Revision: 1 + random.Int64N(s.view.Meta.Revision),
 		}
-		then, now := read(q.Prefix, q.Revision), read(q.Prefix, 0)
+		then, now := pairsAt(q.Prefix, q.Revision), pairsAt(q.Prefix, 0)
 		var got []string
 		var changed int64
 		for more := true; more; {
 			past, err := s.since(t.Context(), q, 1+random.IntN(9), 1+
-				random.IntN(3*minComparedBytes))
+				random.IntN(3*read.MinComparedBytes))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -59,7 +62,7 @@ func TestSinceMatchesTwoReads(t *testing.T) {
 				var was, is int64
 				_, _ = fmt.Sscan(then[d.Key], &was)
 				_, _ = fmt.Sscan(now[d.Key], &is)
-				if d.Then != was || d.Deleted != (is == 0) || !d.Deleted && d.Now != is ||
+				if d.Then != was || d.Deleted != (is == 0) || (!d.Deleted && d.Now != is) ||
 					d.Now <= q.Revision {
 					t.Fatalf("since %d: %+v, it was %q and is %q", q.Revision, d, then[d.Key],
 						now[d.Key])
@@ -69,8 +72,8 @@ func TestSinceMatchesTwoReads(t *testing.T) {
 			q.From, more = past.Next, past.More
 		}
 		// Changed must be the last revision up to q.Revision that changed a key.
-		if at := max(changed, 1); !maps.Equal(read(q.Prefix, at), then) ||
-			changed > 1 && maps.Equal(read(q.Prefix, changed-1), then) {
+		if at := max(changed, 1); !maps.Equal(pairsAt(q.Prefix, at), then) ||
+			(changed > 1 && maps.Equal(pairsAt(q.Prefix, changed-1), then)) {
 			t.Fatalf("below %q up to %d: changed at %d", q.Prefix, q.Revision, changed)
 		}
 		var want []string
@@ -84,7 +87,8 @@ func TestSinceMatchesTwoReads(t *testing.T) {
 				want = append(want, key)
 			}
 		}
-		if slices.Sort(want); !slices.Equal(got, want) {
+		slices.Sort(want)
+		if !slices.Equal(got, want) {
 			t.Fatalf("below %q since %d: %q, want %q", q.Prefix, q.Revision, got, want)
 		}
 	}
@@ -93,7 +97,7 @@ func TestSinceMatchesTwoReads(t *testing.T) {
 // TestSinceErrors checks compacted and future revisions and a canceled context.
 func TestSinceErrors(t *testing.T) {
 	s := openState(t, openDB(t), Options{})
-	for i := range 2 * cancelEvery {
+	for i := range 2 * index.CancelEvery {
 		write(t, s, func(w *Writer) { w.Put(fmt.Append(nil, i), nil, 0) })
 	}
 	write(t, s, func(w *Writer) {
@@ -116,4 +120,12 @@ func TestSinceErrors(t *testing.T) {
 			t.Errorf("since %d: %v, want %v", c.revision, err, c.want)
 		}
 	}
+}
+
+// since is Since with limits on its work.
+func (s *State) since(ctx context.Context, q DiffRequest, keys, sizeBytes int) (*Diff, error) {
+	s.source.Effort.SkippedKeys = keys
+	s.source.Effort.ComparedBytes = sizeBytes
+	defer s.resetEffort()
+	return s.Since(ctx, q)
 }

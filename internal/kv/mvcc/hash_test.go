@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
@@ -52,10 +54,10 @@ func pruneAll(t *testing.T, s *State) {
 	}
 }
 
-// TestR30HashAtDependsOnlyOnContent checks, for every compaction revision, that the hash of each
+// TestHashAtDependsOnlyOnContent checks, for every compaction revision, that the hash of each
 // readable revision is the same before, during and after pruning, after a restart and after a later
 // write. It also checks that consecutive revisions have different hashes.
-func TestR30HashAtDependsOnlyOnContent(t *testing.T) {
+func TestHashAtDependsOnlyOnContent(t *testing.T) {
 	for compacted := int64(1); compacted <= 13; compacted++ {
 		db := openDB(t)
 		s := openState(t, db, Options{})
@@ -148,14 +150,14 @@ func TestRetainedHashIsUnchangedByCompaction(t *testing.T) {
 	}
 }
 
-// TestR30HashAtDetectsCorruption checks that a modified or missing record changes the hash.
-func TestR30HashAtDetectsCorruption(t *testing.T) {
+// TestHashAtDetectsCorruption checks that a modified or missing record changes the hash.
+func TestHashAtDetectsCorruption(t *testing.T) {
 	db := openDB(t)
 	s := openState(t, db, Options{})
 	writeSome(t, s)
 	compactTo(t, s, 4)
 	want := hashAt(t, s, 0).Hash
-	key := appendRecordKey(nil, Revision{Main: 12})
+	key := record.AppendKey(nil, Revision{Main: 12})
 	value, closer, err := db.Get(key)
 	if err != nil {
 		t.Fatal(err)
@@ -192,7 +194,7 @@ func TestHashAtUnavailableRevisions(t *testing.T) {
 		}
 	}
 	write(t, s, func(w *Writer) {
-		for i := range cancelEvery {
+		for i := range index.CancelEvery {
 			w.Put(fmt.Appendf(nil, "%d", i), nil, 0)
 		}
 	})
@@ -223,10 +225,10 @@ func TestCompactANewState(t *testing.T) {
 	}
 }
 
-// TestR17TombstoneAtCompactionRevisionIsKept checks that such a tombstone stays in the index and on
+// TestTombstoneAtCompactionRevisionIsKept checks that such a tombstone stays in the index and on
 // disk until a later compaction, whether or not the key is written again, and that a restart builds
 // the same index.
-func TestR17TombstoneAtCompactionRevisionIsKept(t *testing.T) {
+func TestTombstoneAtCompactionRevisionIsKept(t *testing.T) {
 	for name, again := range map[string]bool{"written again": true, "still deleted": false} {
 		t.Run(name, func(t *testing.T) {
 			db := openDB(t)
@@ -244,14 +246,14 @@ func TestR17TombstoneAtCompactionRevisionIsKept(t *testing.T) {
 			compactTo(t, s, 3)
 			pruneAll(t, s)
 			revisions := func(s *State) string {
-				e := s.live.get("k")
+				e := s.view.Active.Existing("k")
 				if e == nil {
-					e = s.dead.get("k")
+					e = s.view.FindInMemory("k", s.view.Meta.Revision)
 				}
 				if e == nil {
 					return "none"
 				}
-				return fmt.Sprint(e.older(), e.revision(), e.dead())
+				return fmt.Sprint(e.Older(), e.Revision(), e.Dead())
 			}
 			want := "[] {3 0} true"
 			if again {
@@ -263,7 +265,7 @@ func TestR17TombstoneAtCompactionRevisionIsKept(t *testing.T) {
 			if got := revisions(openState(t, db, Options{})); got != want {
 				t.Errorf("after a restart the index has %s, want %s", got, want)
 			}
-			if _, closer, err := db.Get(appendRecordKey(nil, Revision{Main: 3})); err != nil {
+			if _, closer, err := db.Get(record.AppendKey(nil, Revision{Main: 3})); err != nil {
 				t.Errorf("tombstone record: %v", err)
 			} else {
 				_ = closer.Close()
@@ -277,7 +279,7 @@ func TestR17TombstoneAtCompactionRevisionIsKept(t *testing.T) {
 			if got := revisions(s); got != want {
 				t.Errorf("after the next compaction the index has %s, want %s", got, want)
 			}
-			if _, _, err := db.Get(appendRecordKey(nil, Revision{Main: 3})); !errors.Is(err,
+			if _, _, err := db.Get(record.AppendKey(nil, Revision{Main: 3})); !errors.Is(err,
 				pebbledb.ErrNotFound) {
 				t.Errorf("tombstone record after the next compaction: %v", err)
 			}

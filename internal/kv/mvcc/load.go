@@ -7,32 +7,23 @@ import (
 	"math"
 
 	"github.com/kvorum/kvorum/internal/kv/keyrun"
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
+	"github.com/kvorum/kvorum/internal/util/diskspace"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
 // maxLayerBuildBytes limits the memory for building one layer of an index that does not fit.
 const maxLayerBuildBytes = 256 << 20
 
-// errStepFull ends a scan that has done enough work.
-var errStepFull = errors.New("the step is full")
+// errLayerFull ends the scan of readLayer.
+var errLayerFull = errors.New("the layer is full")
 
 // loader builds the index of a State that is being opened.
 type loader struct {
 	*State
 	opts     Options
 	progress loadProgress
-}
-
-// BuildDiskIndex indexes a database on disk if its records are too many for the Collector, which
-// must have seen all of them. A later Open then reads only the last ones.
-func (g *Collector) BuildDiskIndex(db pebbledb.DB, opts Options) error {
-	if !g.overflowed() {
-		return nil
-	}
-	if _, err := Open(db, opts); err != nil {
-		return err
-	}
-	return db.Flush()
 }
 
 // load builds the index. If the disk index does not match the records, it builds a new one.
@@ -44,86 +35,108 @@ func (s *State) load(opts Options) error {
 			return err
 		}
 	}
+	var err error
 	if opts.Collector != nil && !opts.Collector.overflowed() {
-		return l.build(opts.Collector.parts(minRebuildPart))
+		err = l.build(opts.Collector.parts(minRebuildPart))
+	} else {
+		err = l.resume()
 	}
-	err := l.resume()
 	if errors.Is(err, ErrCorruptIndex) {
+		// The index is derived data. If the records are corrupt too, the size check finds that.
 		if opts.OnRebuild != nil {
 			opts.OnRebuild(err)
 		}
-		s.resetIndex()
+		l.resetIndex()
 		err = l.readRecords()
 	}
-	if err == nil && opts.Verify {
-		err = s.verifyDiskIndex(&l.progress)
-	}
-	return err
-}
-
-func (s *State) resetIndex() {
-	s.layer, s.frozen, s.disk = newLayer(), nil, diskIndex{}
-	s.superseded, s.tombstones = garbage{}, garbage{}
-	s.work, s.mergingRuns = spillWork{}, 0
-}
-
-// resume opens the disk index, if there is one, and adds the records after its horizon.
-func (l *loader) resume() error {
-	d, err := readDiskIndex(l.db.Reader, l.meta)
 	if err != nil {
 		return err
 	}
-	if !d.fitsInMemory(l.limits()) {
-		l.disk = d
-		keepSections(d.runs, l.limits().sectionBytes)
+	if !opts.SkipSizeCheck {
+		if err := s.view.Meta.CheckSize(s.indexedBytes()); err != nil {
+			return err
+		}
 	}
-	if err := l.readRecords(); err != nil || !l.isLayered() {
-		return err
-	}
-	// An older release prunes records without regard to the disk index. That makes the index wrong
-	// only if a tombstone after the horizon is gone, and the deleted key then adds its size.
-	sizeBytes := l.disk.currentBytes + l.layer.currentBytes + l.HistoryBytes()
-	if sizeBytes != l.meta.bytes {
-		return fmt.Errorf("%w: it lists %d bytes, but the database has %d", ErrCorruptIndex,
-			sizeBytes, l.meta.bytes)
+	if opts.Verify {
+		return s.verifyDiskIndex(&l.progress)
 	}
 	return nil
 }
 
-// fitsInMemory reports whether the records up to the horizon have become so few that a State
-// without a disk index would be far from needing one.
-func (d diskIndex) fitsInMemory(l indexLimits) bool {
-	sizeBytes := int64(0)
-	for _, r := range d.runs {
-		sizeBytes += r.Changes*indexKeyBytes + r.KeyBytes
+// resetIndex forgets the layers and runs of a failed attempt to load the index. The progress
+// includes that attempt, so that it never goes back.
+func (l *loader) resetIndex() {
+	l.dropLayers()
+	l.view.Disk = index.Disk{}
+	l.work = spillWork{}
+	l.mergingRuns = 0
+	l.denied = denials{}
+}
+
+// resume opens the disk index, if there is one, and adds the records after its horizon.
+func (l *loader) resume() error {
+	d, err := index.ReadDisk(l.db.Reader, l.view.Meta)
+	if err != nil {
+		return err
 	}
-	return sizeBytes < l.layerBytes/2 && d.dequeued == d.freed
+	// A disk index that is no longer needed is left out here, so readRecords deletes it.
+	if !d.FitsInMemory(l.limits()) {
+		l.view.Disk = d
+		index.KeepSections(d.Runs, l.limits().SectionBytes)
+	}
+	resumed := l.view.IsLayered()
+	if err := l.readRecords(); err != nil {
+		return err
+	}
+	if !resumed {
+		return nil
+	}
+	// An older release prunes records without regard to the disk index. That makes the index wrong
+	// only if a tombstone after the horizon is gone, and the deleted key then adds its size.
+	if sizeBytes := l.indexedBytes(); sizeBytes != l.view.Meta.Bytes {
+		return fmt.Errorf("%w: it lists %d bytes, but the database has %d", ErrCorruptIndex,
+			sizeBytes, l.view.Meta.Bytes)
+	}
+	return nil
 }
 
 // readRecords indexes the records after the horizon.
 func (l *loader) readRecords() error {
 	if !l.opts.ReadOnly {
-		if err := l.disk.deleteOthers(l.db); err != nil {
+		// A crash may have left an unfinished run, whose ID the next run would use again.
+		if err := l.view.Disk.DeleteOthers(l.db); err != nil {
 			return err
 		}
 	}
-	for _, r := range l.disk.runs {
+	for _, r := range l.view.Disk.Runs {
 		l.work.lastRunID = max(l.work.lastRunID, r.ID)
 	}
-	tables, err := revisionTables(l.db, l.disk.horizon+1)
+	tables, err := record.Tables(l.db, l.view.Disk.Horizon+1)
 	if err != nil {
 		return err
 	}
-	records := recordsIn(tables)
+	records := record.CountIn(tables)
 	l.progress.total += records
-	buildBytes := int64(records)*rebuildBytes + keyBytesIn(tables)
-	fits := int64(records)*indexRevisionBytes <= l.limits().inMemoryBytes &&
-		(l.opts.BuildBytes <= 0 || buildBytes <= l.opts.BuildBytes)
-	if !fits && !l.opts.ReadOnly {
-		return l.readInLayers()
+	if !l.fitsAtOnce(tables) && !l.opts.ReadOnly {
+		err := l.readInLayers()
+		if err == nil {
+			return nil
+		}
+		if !diskspace.IsInsufficient(err) {
+			return err
+		}
+		// The rest stays in memory. If Open failed instead, the operator could not even compact to
+		// free disk space.
+		l.denied.layer = err
+		tables, err = record.Tables(l.db, l.view.Disk.Horizon+1) // some layers may have fit
+		if err != nil {
+			return err
+		}
+		records = record.CountIn(tables)
 	}
 	if l.opts.OnIndexBuild != nil {
-		defer l.opts.OnIndexBuild(records * rebuildBytes)()
+		done := l.opts.OnIndexBuild(records * rebuildBytes)
+		defer done()
 	}
 	parts, err := l.readParts(tables, minRebuildPart, &l.progress)
 	if err != nil {
@@ -132,27 +145,41 @@ func (l *loader) readRecords() error {
 	return l.build(parts)
 }
 
+// fitsAtOnce reports whether the records in the tables can be indexed as one layer: both the index
+// and the larger memory for building it must be within their limits.
+func (l *loader) fitsAtOnce(tables []record.Table) bool {
+	records := int64(record.CountIn(tables))
+	if records*index.RevisionBytes > l.limits().InMemoryBytes {
+		return false
+	}
+	buildBytes := records*rebuildBytes + record.EstimateUserKeyBytes(tables)
+	return l.opts.BuildBytes <= 0 || buildBytes <= l.opts.BuildBytes
+}
+
 // readInLayers builds one layer at a time, and moves all but the last to disk. If it is
-// interrupted, the next Open continues from the horizon.
+// interrupted, the next Open continues from the horizon. If a layer does not fit, it returns
+// diskspace.ErrInsufficient, and leaves the records after the horizon unindexed.
 func (l *loader) readInLayers() error {
 	for {
-		records, last, err := l.readLayer()
-		more := errors.Is(err, errStepFull)
-		if err != nil && !more {
+		layer, err := l.readLayer()
+		if err != nil {
 			return err
 		}
-		l.owedBytes = keepUpFactor * records.buildBytes()
-		if !more {
-			records.dropValues() // the layer stays in memory, where only the cache may hold values
+		// No goroutine calls Spill yet, so KeepUp has to do the merging below.
+		l.owedBytes = keepUpFactor * layer.records.buildBytes()
+		if layer.isFinal {
+			// The layer stays in memory, where only the cache may hold values.
+			layer.records.list.DropValues()
 		}
-		if err := l.build(records.parts(minRebuildPart)); err != nil || !more {
+		if err := l.build(layer.records.parts(minRebuildPart)); err != nil {
 			return err
 		}
-		l.freezeLocked(last) // no other goroutine has the State yet
-		for l.frozen != nil {
-			if _, err := l.Spill(); err != nil {
-				return err
-			}
+		if layer.isFinal {
+			return nil
+		}
+		if err := l.writeLayer(layer.lastRevision); err != nil {
+			l.dropLayers()
+			return err
 		}
 		if err := l.KeepUp(); err != nil {
 			return err
@@ -160,82 +187,94 @@ func (l *loader) readInLayers() error {
 	}
 }
 
-// readLayer reads the next whole transactions, and returns errStepFull if others follow. It keeps
-// the values that the run repeats, which would otherwise be read again in several passes.
-func (l *loader) readLayer() (records *Collector, last int64, err error) {
+// writeLayer moves the active layer, whose last revision is given, to disk.
+func (l *loader) writeLayer(last int64) error {
+	// Package diskspace lets a job use only a share of the free space. All layers count as one job,
+	// because each could otherwise take that share of what the previous one has left.
+	indexBytes, err := l.db.DiskBytes(pebbledb.Bounds{
+		Lower: []byte{record.DiskIndexPrefix}, Upper: []byte{record.DiskIndexPrefix + 1},
+	})
+	if err != nil {
+		return index.WrapError(err)
+	}
+	if err := l.checkLayerSpace(indexBytes); err != nil {
+		return err
+	}
+	if err := l.freezeLocked(last); err != nil { // no other goroutine has the State yet
+		return err
+	}
+	for l.view.Frozen != nil {
+		err := l.writeFrozen()
+		if diskspace.IsInsufficient(err) {
+			// The layer is given up, so its partial output would only take the space that is short.
+			output := keyrun.Bounds(l.work.frozen.run.ID())
+			deleteErr := index.DeleteUnused(l.db, output, l.view.Disk.QueueTail())
+			return cmp.Or(deleteErr, err) // a failed deletion must not pass for a denial
+		}
+		if err != nil {
+			return fmt.Errorf("failed to write the disk index: %w", err)
+		}
+	}
+	return nil
+}
+
+// dropLayers forgets the records after the horizon.
+func (l *loader) dropLayers() {
+	l.view.Active = index.NewLayer()
+	l.view.Frozen = nil
+	l.work.frozen = nil
+	l.superseded = index.Garbage{}
+	l.tombstones = index.Garbage{}
+}
+
+// layerInput holds the records from which one layer is built.
+type layerInput struct {
+	records      *Collector
+	lastRevision int64 // 0 if there are no records
+	isFinal      bool  // the database has no later records
+}
+
+// readLayer reads the whole transactions after the horizon that fit in one layer. It keeps the
+// values that the run repeats, which would otherwise be read again in several passes.
+func (l *loader) readLayer() (layerInput, error) {
 	maxBytes := l.opts.BuildBytes
 	if maxBytes <= 0 || maxBytes > maxLayerBuildBytes {
 		maxBytes = maxLayerBuildBytes
 	}
-	if l.isLayered() {
-		maxBytes /= 2 // the rest is for the sections of the runs
+	if l.view.IsLayered() {
+		maxBytes /= 2 // the other half is left for the sections of the runs, which stay in memory
 	}
-	records = new(Collector)
-	first := l.disk.horizon + 1
-	err = eachHead(l.db.Reader, first, math.MaxInt64, func(rev Revision, r record) error {
-		if rev.Main != last && records.buildBytes() > maxBytes {
-			return errStepFull
+	records := new(Collector)
+	var last int64
+	add := func(rev Revision, r record.Record) error {
+		startsTransaction := rev.Main != last
+		if startsTransaction && records.buildBytes() > maxBytes {
+			return errLayerFull
 		}
 		last = rev.Main
 		records.addRecord(rev, r)
-		records.keepValue(r)
-		return l.progress.count()
-	})
-	return records, last, err
+		keptBytes := records.list.KeepValue(r)
+		records.valueBytes += int64(keptBytes)
+		return l.progress.advanceByOne()
+	}
+	err := record.EachHead(l.db.Reader, l.view.Disk.Horizon+1, math.MaxInt64, add)
+	isFull := errors.Is(err, errLayerFull)
+	if err != nil && !isFull {
+		return layerInput{}, err
+	}
+	return layerInput{records: records, lastRevision: last, isFinal: !isFull}, nil
 }
 
 // build fills the active layer, which must be empty, and queues the garbage of its changes.
-func (l *loader) build(parts []part) error {
-	built := buildLayer(parts, len(l.disk.runs) > 0)
-	l.layer = built.layer
-	replaced, err := l.findReplaced(built.firstChanges)
+func (l *loader) build(parts []index.Part) error {
+	superseded, tombstones, err := l.view.Build(parts, l.source.Readers)
 	if err != nil {
 		return err
 	}
-	for i, old := range replaced {
-		if first := built.firstChanges[i]; old != nil {
-			l.replaced.set(first)
-			l.layer.currentBytes -= old.sizeBytes()
-			built.superseded = append(built.superseded, old.garbageAt(first.main))
-		}
-	}
-	l.superseded.addAll(built.superseded)
-	l.tombstones.addAll(built.tombstones)
+	l.superseded.AddAll(superseded)
+	l.tombstones.AddAll(tombstones)
 	// The logical size already excludes the compacted revisions.
-	l.superseded.compact(l.meta.compacted)
-	l.tombstones.compact(l.meta.compacted)
+	l.superseded.Compact(l.view.Meta.Compacted)
+	l.tombstones.Compact(l.view.Meta.Compacted)
 	return nil
-}
-
-// findReplaced returns the entry that each of the keys had at the horizon, or nil if it did not
-// exist. It does not rely on their versions, which in data from etcd may be wrong.
-func (l *loader) findReplaced(keys []*entry) ([]*entry, error) {
-	found, errs := make([]*entry, len(keys)), make([]error, max(l.readers, 1))
-	parallel(len(errs), func(n int) {
-		end := len(keys) * (n + 1) / len(errs)
-		for i := len(keys) * n / len(errs); i < end && errs[n] == nil; i++ {
-			var old *entry
-			old, errs[n] = findInRuns(l.db.Reader, l.disk.runs, keys[i].key, keyrun.Newest)
-			if old != nil && !old.dead() {
-				old.value.Store(nil)
-				found[i] = old
-			}
-		}
-	})
-	return found, cmp.Or(errs...)
-}
-
-// eachLeased calls visit for the keys that are attached to a lease. No layer may be frozen.
-func (s *State) eachLeased(visit func(key string, lease int64)) error {
-	s.live.ascend(interval{unbounded: true}, func(e *entry) bool {
-		if e.lease() != 0 {
-			visit(e.key, e.lease())
-		}
-		return true
-	})
-	return s.disk.eachLeased(s.db.Reader, func(key string, lease int64) {
-		if s.replaced.get(key) == nil {
-			visit(key, lease)
-		}
-	})
 }

@@ -14,7 +14,7 @@ func TestMergeKeepsUpWithABulkLoad(t *testing.T) {
 	// The merge of the second level is longer than the largest debt.
 	isLong := func() bool {
 		return len(s.work.merges) == 1 && s.work.merges[0].first == 0 &&
-			s.disk.runs[0].SizeBytes > s.limits().layerBytes
+			s.view.Disk.Runs[0].SizeBytes > s.limits().LayerBytes
 	}
 	keys := 0
 	for !isLong() {
@@ -23,14 +23,14 @@ func TestMergeKeepsUpWithABulkLoad(t *testing.T) {
 			keys += 10
 		}
 	}
-	for _, urgent := s.SpillDue(); urgent; _, urgent = s.SpillDue() {
+	for s.SpillDue() == Urgent {
 		spill()
 	}
 	if !isLong() {
 		t.Fatal("the merge has never paused")
 	}
 	putKeys(t, s, keys, keys+20)
-	if _, urgent := s.SpillDue(); !urgent {
+	if s.SpillDue() != Urgent {
 		t.Fatal("the merge pauses despite new writes")
 	}
 
@@ -39,7 +39,7 @@ func TestMergeKeepsUpWithABulkLoad(t *testing.T) {
 	w := s.Begin(b)
 	must(t, s.mergeRuns())
 	must(t, w.Commit())
-	if due, urgent := s.SpillDue(); !due || urgent {
-		t.Errorf("after a merge beside a Writer: due %t, urgent %t", due, urgent)
+	if urgency := s.SpillDue(); urgency != Due {
+		t.Errorf("after a merge beside a Writer: urgency %d", urgency)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
@@ -70,7 +71,7 @@ func benchmarkState(b *testing.B, keys, versions int, key func(int) []byte, spil
 	must(err)
 	b.Cleanup(func() { must(db.Close()) })
 	batch := db.NewBatch()
-	must(Create(batch), batch.Commit())
+	must(record.Create(batch), batch.Commit())
 	s, err := Open(db, Options{IndexBytes: 1 << 20})
 	must(err)
 	for version := range versions {
@@ -97,7 +98,8 @@ func TestAbortedCompactionPrunesNothing(t *testing.T) {
 	if err := errors.Join(w.Compact(w.Revision()), w.Abort()); err != nil {
 		t.Fatal(err)
 	}
-	if pruneAll(t, s); s.Counts().Pruned != 0 {
+	pruneAll(t, s)
+	if s.Counts().Pruned != 0 {
 		t.Errorf("%d revisions were pruned", s.Counts().Pruned)
 	}
 }

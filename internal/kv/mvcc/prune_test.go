@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
@@ -41,15 +43,16 @@ func writeAtRandom(t *testing.T, s *State, r *rand.Rand, transactions int) {
 // revision needs.
 func unneeded(t *testing.T, s *State) (records, without int) {
 	t.Helper()
-	all := pebbledb.Bounds{Lower: []byte{recordPrefix}}
-	keys := s.cursor(s.meta.compacted, true)
-	err := eachRecord(s.db.Reader, all, func(rev Revision, r record) error {
-		if records++; !keys.keeps(rev, r) {
+	all := pebbledb.Bounds{Lower: []byte{record.Prefix}}
+	keys := s.view.Cursor(s.view.Meta.Compacted, index.AllKeys)
+	err := record.Each(s.db.Reader, all, func(rev Revision, r record.Record) error {
+		records++
+		if !keeps(keys, rev, r) {
 			without++
 		}
 		return nil
 	})
-	if err := errors.Join(err, keys.failure()); err != nil {
+	if err := errors.Join(err, keys.Failure()); err != nil {
 		t.Fatal(err)
 	}
 	return records, without
@@ -147,12 +150,13 @@ func TestPruneUsesRangeDeletion(t *testing.T) {
 		s.removal.sort(from)
 	}
 	s.removal.finish()
-	if n := runLength(s.removal.list); n != len(s.removal.list) || n != 2*(10*minRangeDeletion-1) {
+	n := countAdjacent(s.removal.list)
+	if n != len(s.removal.list) || n != 2*(10*minRangeDeletion-1) {
 		t.Errorf("the first run has %d of %d revisions", n, len(s.removal.list))
 	}
 	b := s.db.NewBatch()
 	defer b.Close()
-	if n, err := deleteRuns(b, s.removal.list, 1); err != nil || n != len(s.removal.list) ||
+	if n, err := deleteRevisions(b, s.removal.list, 1); err != nil || n != len(s.removal.list) ||
 		b.Count() != 1 {
 		t.Errorf("%d operations delete %d revisions: %v", b.Count(), n, err)
 	}
@@ -160,18 +164,18 @@ func TestPruneUsesRangeDeletion(t *testing.T) {
 
 // keeps reports whether a record survives a compaction at the cursor's revision: it is either newer
 // or needed to serve that revision.
-func (c *cursor) keeps(rev Revision, r record) bool {
-	at := c.at
+func keeps(c *index.Cursor, rev Revision, r record.Record) bool {
+	at := c.At
 	if rev.Main > at {
 		return true
 	}
-	if r.tombstone {
+	if r.Tombstone {
 		return rev.Main == at
 	}
-	e := c.get(string(r.key))
+	e := c.Get(string(r.Key))
 	if e == nil {
 		return false
 	}
-	needed, exists := e.at(at)
+	needed, exists := e.At(at)
 	return exists && needed == rev
 }

@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/read"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
@@ -25,9 +26,9 @@ func TestReadAhead(t *testing.T) {
 			}
 		})
 	}
-	putAll("a", 150, windowBytes/64)
-	putAll("b", windowMatches+10, 10)
-	putAll("c", 2, 2*maxReadAheadBytes)
+	putAll("a", 150, read.WindowBytes/64)
+	putAll("b", read.WindowMatches+10, 10)
+	putAll("c", 2, 2*read.MaxReadAheadBytes)
 	beforeShrinking := s.Revision()
 	putAll("a", 80, 5)
 
@@ -39,7 +40,7 @@ func TestReadAhead(t *testing.T) {
 		"current":           {0, 1 << 30, pb.RangeRequest_NONE, true},
 		"descending":        {0, 1 << 30, pb.RangeRequest_DESCEND, true},
 		"larger old values": {beforeShrinking, 1 << 30, pb.RangeRequest_NONE, true},
-		"little memory":     {0, 4 * windowBytes, pb.RangeRequest_NONE, false},
+		"little memory":     {0, 4 * read.WindowBytes, pb.RangeRequest_NONE, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			req := &pb.RangeRequest{
@@ -60,7 +61,7 @@ func TestReadAhead(t *testing.T) {
 					}
 					want = want[1:]
 				}
-				if used := responses.Used(); used > windowBytes != c.readsAhead && !last {
+				if used := responses.Used(); used > read.WindowBytes != c.readsAhead && !last {
 					return fmt.Errorf("%d bytes are charged", used)
 				}
 				return nil
@@ -69,7 +70,8 @@ func TestReadAhead(t *testing.T) {
 				t.Errorf("%d pairs are missing: %v", len(want), err)
 			}
 			err = s.Stream(ctx, req, 1000, func(*Result, bool) error { cancel(); return nil })
-			if memory.Release(); !errors.Is(err, context.Canceled) || responses.Used() != 0 {
+			memory.Release()
+			if !errors.Is(err, context.Canceled) || responses.Used() != 0 {
 				t.Errorf("after a cancellation: %v, and %d bytes in use", err, responses.Used())
 			}
 		})

@@ -2,42 +2,48 @@ package mvcc
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"runtime"
 	"slices"
 	"testing"
 
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
 // dump returns the complete index of a State.
 func dump(s *State) []string {
 	var out []string
-	cursorOf(s.live, s.dead).ascend(interval{unbounded: true}, func(e *entry) bool {
-		sized := e.sized
-		if e.dead() {
-			sized = deadBit // a tombstone's followedBit is maintained only in the garbage queue
-		}
-		out = append(out,
-			fmt.Sprint(e.key, e.main, e.sub, e.create, e.version, sized, e.lease(), e.older()))
-		return true
-	})
-	for _, g := range []*garbage{&s.superseded, &s.tombstones} {
-		out = append(out, fmt.Sprint(g.blocks, g.head, g.total-g.freed))
+	s.view.Cursor(s.view.Meta.Revision, index.AllKeys).Ascend(index.Interval{Unbounded: true},
+		func(e *index.Entry) bool {
+			// A tombstone is marked as followed only in the garbage queue.
+			followed := !e.Dead() && e.GarbageAt(0).Followed()
+			out = append(out, fmt.Sprint(e.Key, e.Revision(), e.Create, e.Version, e.ValueBytes(),
+				e.Dead(), followed, e.Lease(), e.Older()))
+			return true
+		})
+	for _, g := range []index.Garbage{s.superseded.Copy(), s.tombstones.Copy()} {
+		out = append(out, fmt.Sprint(itemsOf(g), g.Compact(math.MaxInt64)))
 	}
 	return out
 }
 
+func itemsOf(g index.Garbage) (all []index.GarbageItem) {
+	items := index.NewGarbageMerger(&g, new(index.Garbage))
+	for item, ok := items.Next(); ok; item, ok = items.Next() {
+		all = append(all, item)
+	}
+	return all
+}
+
 // sorted sorts the items for each compaction revision by their own revision, as a rebuild does. The
 // Writer adds them in a different order.
-func sorted(g garbage) garbage {
-	all := slices.Concat(g.blocks...)
-	before := int64(0)
-	for i := range all {
-		all[i].total, before = all[i].total-before, all[i].total
-	}
-	g = garbage{}
-	g.addAll(all)
+func sorted(g index.Garbage) index.Garbage {
+	all := itemsOf(g)
+	g = index.Garbage{}
+	g.AddAll(all)
 	return g
 }
 
@@ -78,16 +84,16 @@ func TestBuildInParts(t *testing.T) {
 	s.superseded, s.tombstones = sorted(s.superseded), sorted(s.tombstones)
 	want := dump(s)
 	var wantLeased []string
-	s.live.ascend(interval{unbounded: true}, func(e *entry) bool {
-		if e.lease() != 0 {
-			wantLeased = append(wantLeased, fmt.Sprint(e.key, e.lease()))
+	s.view.Active.AscendExisting(index.Interval{Unbounded: true}, func(e *index.Entry) bool {
+		if e.Lease() != 0 {
+			wantLeased = append(wantLeased, fmt.Sprint(e.Key, e.Lease()))
 		}
 		return true
 	})
-	check := func(how string, parts []part) {
+	check := func(how string, parts []index.Part) {
 		again := buildFrom(t, s, parts)
 		var leased []string
-		must(t, again.eachLeased(func(key string, lease int64) {
+		must(t, again.view.EachLeased(func(key string, lease int64) {
 			leased = append(leased, fmt.Sprint(key, lease))
 		}))
 		if !slices.Equal(leased, wantLeased) || len(leased) < 10 {
@@ -97,7 +103,7 @@ func TestBuildInParts(t *testing.T) {
 			t.Errorf("%s: %d keys, want %d", how, len(got), len(want))
 		}
 	}
-	tables, err := revisionTables(db, 0)
+	tables, err := record.Tables(db, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,18 +126,18 @@ func TestPartsAreBalanced(t *testing.T) {
 	for range 100 {
 		write(t, s, func(w *Writer) { w.Put([]byte("key"), nil, 0) })
 	}
-	parts, err := s.readParts([]table{
-		{appendRecordKey(nil, Revision{Main: 902}), 50, 0, 0},
-		{appendRecordKey(nil, Revision{Main: 952}), 50, 0, 0},
+	parts, err := s.readParts([]record.Table{
+		{First: record.AppendKey(nil, Revision{Main: 902}), Records: 50},
+		{First: record.AppendKey(nil, Revision{Main: 952}), Records: 50},
 	}, 1, &loadProgress{})
-	if err != nil || len(parts[0].list) != 50 || len(parts[1].list) != 50 {
+	if err != nil || parts[0].Len() != 50 || parts[1].Len() != 50 {
 		t.Errorf("got %d parts (%v), want two of 50 records", len(parts), err)
 	}
 }
 
 // buildFrom returns a State like s whose index is built from the parts.
-func buildFrom(t *testing.T, s *State, parts []part) *State {
-	again := &State{db: s.db, meta: s.meta}
+func buildFrom(t *testing.T, s *State, parts []index.Part) *State {
+	again := &State{db: s.db, view: index.View{Active: index.NewLayer(), Meta: s.view.Meta}}
 	must(t, (&loader{State: again}).build(parts))
 	return again
 }
@@ -151,4 +157,20 @@ func collect(t *testing.T, db pebbledb.DB) *Collector {
 		}
 	}
 	return g
+}
+
+func TestCollectorRejectsMalformedRecords(t *testing.T) {
+	key := record.AppendKey(nil, Revision{Main: 2, Sub: 0})
+	good := record.Append(nil, 2, record.Record{Key: []byte("a"), Create: 2, Version: 1})
+	for _, c := range []struct {
+		key, value []byte
+		ok         bool
+	}{
+		{key, good, true}, {key, nil, false}, {key[:5], good, false},
+		{[]byte("manything"), nil, true}, {nil, nil, false},
+	} {
+		if err := new(Collector).Add(c.key, c.value); (err == nil) != c.ok {
+			t.Errorf("%x = %x: %v", c.key, c.value, err)
+		}
+	}
 }

@@ -8,11 +8,14 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
 )
 
 // TestSeveralReaders checks that every part of a range is read, and that none hides an error.
 func TestSeveralReaders(t *testing.T) {
-	const keys = 3*recordsPerReader + 2
+	const keys = 3*index.RecordsPerReader + 2
 	s := openState(t, openDB(t), Options{Readers: 3, ValueCacheBytes: 1})
 	write(t, s, func(w *Writer) {
 		for _, i := range rand.New(rand.NewPCG(1, 1)).Perm(keys) {
@@ -30,7 +33,7 @@ func TestSeveralReaders(t *testing.T) {
 			t.Errorf("pair %d is %v", i, kv)
 		}
 	}
-	last := appendRecordKey(nil, Revision{2, keys - 1})
+	last := record.AppendKey(nil, Revision{Main: 2, Sub: keys - 1})
 	if err := s.db.Set(last, nil); err != nil {
 		t.Fatal(err)
 	}

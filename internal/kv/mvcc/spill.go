@@ -3,10 +3,8 @@ package mvcc
 import (
 	"errors"
 	"fmt"
-	"slices"
 
-	"github.com/kvorum/kvorum/internal/kv/keyrun"
-	"github.com/kvorum/kvorum/internal/util/pebbledb"
+	"github.com/kvorum/kvorum/internal/util/diskspace"
 )
 
 // Spill moves the index to disk as an LSM tree does. It freezes a full layer, writes it as a run,
@@ -22,15 +20,23 @@ const (
 	keepUpFactor = 2
 	// spillPruneStep is the size of the pruning steps that Spill takes.
 	spillPruneStep = 1024
+	// While a layer is being written, KeepUp shares the work once the active layer has reached
+	// behindFill of its limit. Beyond maxFill, it spills however little has been written.
+	behindFill = 0.5
+	maxFill    = 1.25
 )
 
 // spillWork is the unfinished work on the disk index. State.spilling guards it.
 type spillWork struct {
+	// frozen writes View.Frozen, and is nil if there is none.
 	frozen *layerJob
 	// merges is a stack. Each merge has newer runs than the one before it, and interrupts that one.
-	merges    []*mergeJob
+	merges []*mergeJob
+	// lastRunID is not lower than the ID of any run in the database, whether complete or not.
 	lastRunID uint64
-	// err is the first error. A job cannot resume after it.
+	// abandoned is the last merge that has run out of disk space after it had started.
+	abandoned abandonedMerge
+	// err is the first error other than a denial. A job cannot resume after it.
 	err error
 }
 
@@ -38,238 +44,193 @@ type spillWork struct {
 type spillStep int
 
 const (
-	noStep spillStep = iota
-	pruneFirst
-	freezeLayer
-	writeFrozen
-	mergeRuns
+	noStep       spillStep = iota
+	pruneFirst             // prune the index in memory, which may then not have to move
+	freezeLayer            // replace the active layer with an empty one
+	advanceLayer           // write a part of the frozen layer
+	advanceMerge           // start or advance a merge
 )
 
-// nextStepLocked returns the most urgent step. purge is as in nextMergeLocked.
-func (s *State) nextStepLocked(purge bool) spillStep {
+// spillGoal is the reason for a call of spill.
+type spillGoal int
+
+const (
+	// keepSmall merges only where that pays off in speed or disk space.
+	keepSmall spillGoal = iota
+	// eraseCompacted merges all runs if they list any compacted revision, whose value may be
+	// secret.
+	eraseCompacted
+)
+
+// nextStepLocked returns the most urgent step.
+func (s *State) nextStepLocked(goal spillGoal) spillStep {
 	full := s.fillLocked() > 1
+	mayWrite := s.denied.layer == nil
+	layered := s.view.IsLayered()
 	switch {
-	case s.aborted: // memory is ahead of the database
+	case s.aborted:
+		// Memory is ahead of the database, and a run would list records that do not exist.
 		return noStep
-	case s.frozen != nil:
-		return writeFrozen
-	case full && !s.isLayered() && (s.removing || s.prunableInMemoryLocked()):
+	case s.view.Frozen != nil && mayWrite:
+		// There is only one frozen layer, so the active one grows until this one is on disk.
+		return advanceLayer
+	case full && !layered && s.isPruningDueLocked():
 		// Pruning may make the index fit again. Also, the revisions that it is removing are in no
 		// queue, so with a disk index a restart would not find them.
 		return pruneFirst
-	case full:
+	case full && mayWrite:
 		return freezeLayer
-	case s.isLayered() && s.prunableInMemoryLocked(): // no record after the horizon is pruned
+	case layered && s.prunableInMemoryLocked() && mayWrite:
+		// No record after the horizon is pruned, so the horizon must pass the compaction revision.
 		return freezeLayer
 	case s.mergingRuns > 0:
-		return mergeRuns
+		return advanceMerge
 	}
-	if _, due := s.nextMergeLocked(purge); due {
-		return mergeRuns
+	if _, due := s.nextMergeLocked(goal); due {
+		return advanceMerge
 	}
 	return noStep
 }
 
-// SpillDue reports whether Spill has work, and whether that work should not pause. It is safe for
-// concurrent use.
-func (s *State) SpillDue() (due, urgent bool) {
+// isPruningDueLocked reports whether revisions are being removed from memory, or can be.
+func (s *State) isPruningDueLocked() bool { return s.removing || s.prunableInMemoryLocked() }
+
+// Urgency is how soon Spill should be called.
+type Urgency int
+
+const (
+	// NotDue means that Spill has no work.
+	NotDue Urgency = iota
+	// Due means that the caller may pause between steps, to leave CPU time for requests.
+	Due
+	// Urgent means that a pause would slow down the writes.
+	Urgent
+)
+
+// SpillDue returns the urgency of the next step of Spill. It is safe for concurrent use.
+func (s *State) SpillDue() Urgency {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	step := s.nextStepLocked(false)
-	return step != noStep, step != noStep && (step != mergeRuns || s.mergesLag())
+	step := s.nextStepLocked(keepSmall)
+	switch {
+	case step == noStep:
+		return NotDue
+	case step == advanceMerge && !s.mergesLag():
+		return Due
+	}
+	return Urgent
 }
 
 // Spill takes one step of the work on the disk index, or several while a Writer is active, and
 // reports whether there was any. It is safe for concurrent use, and blocks a Writer only briefly.
-func (s *State) Spill() (worked bool, err error) { return s.spill(false) }
+func (s *State) Spill() (worked bool, err error) { return s.spill(keepSmall) }
 
 // Purge is like Spill, but also rewrites the runs if they list revisions that a compaction at the
-// given revision has dropped. It does nothing once they do not. Pruning must have finished.
-func (s *State) Purge(compacted int64) (worked bool, err error) {
+// given revision has dropped. It does nothing once they do not. Pruning must have finished. It
+// returns diskspace.ErrInsufficient if the new run does not fit.
+func (s *State) Purge(compacted int64) (more bool, err error) {
 	s.mu.RLock()
-	purged := s.purgedAt >= compacted || s.disk.merged == s.disk.freed
+	wasPurged := s.purgedAt >= compacted
+	// Nothing has been freed since the last merge of all runs, which dropped the rest.
+	nothingFreed := s.view.Disk.Merged >= s.view.Disk.Freed
+	denial := s.denied.merge
+	aborted := s.aborted
 	s.mu.RUnlock()
-	if purged {
+	switch {
+	case wasPurged || nothingFreed:
 		return false, nil
+	case aborted:
+		return false, errors.New("cannot rewrite the disk index after a failed write")
+	case denial != nil:
+		return false, denial
 	}
-	return s.spill(true)
+	// Work remains even if there was no step, because another goroutine may just have been denied.
+	_, err = s.spill(eraseCompacted)
+	return true, err
 }
 
-func (s *State) spill(purge bool) (worked bool, err error) {
+// spill takes the most urgent step toward the goal.
+func (s *State) spill(goal spillGoal) (worked bool, err error) {
 	s.spilling.Lock()
 	defer s.spilling.Unlock()
 	if s.work.err != nil {
 		return false, s.work.err
 	}
 	s.mu.RLock()
-	step := s.nextStepLocked(purge)
+	step := s.nextStepLocked(goal)
 	s.mu.RUnlock()
 	switch step {
 	case pruneFirst:
 		_, err = s.pruneStep(spillPruneStep)
 	case freezeLayer:
-		s.freezeIfDue()
-	case writeFrozen:
+		err = s.checkLayerSpace(0)
+		if err == nil {
+			err = s.freezeIfDue()
+		}
+	case advanceLayer:
 		err = s.writeFrozen()
 		for err == nil && s.work.frozen != nil && s.isLockedByWriter() {
 			err = s.writeFrozen()
 		}
-	case mergeRuns:
-		s.startMergeIfDue(purge)
-		err = s.mergeRuns()
+	case advanceMerge:
+		err = s.startMergeIfDue(goal)
+		if err == nil {
+			err = s.mergeRuns()
+		}
 	}
-	if err != nil {
+	switch {
+	case diskspace.IsInsufficient(err):
+		// A merge records its own denial, so this is a layer's. A frozen layer cannot be thawed, so
+		// its job only pauses.
+		s.denyLayer(err)
+	case err != nil:
 		s.work.err = fmt.Errorf("failed to write the disk index: %w", err)
 	}
 	return step != noStep, s.work.err
 }
 
-// isLockedByWriter reports whether choosing the next step would have to wait. A job then continues
-// instead. Under a bulk load, it would otherwise take only one step for each batch of writes.
+// isLockedByWriter reports whether choosing the next step would have to wait for s.mu, which a
+// Writer or, briefly, Prune holds. A job then continues instead. Under a bulk load, it would
+// otherwise take only one step for each batch of writes.
 func (s *State) isLockedByWriter() bool {
-	if !s.mu.TryRLock() {
-		return true
+	acquired := s.mu.TryRLock()
+	if acquired {
+		s.mu.RUnlock()
 	}
-	s.mu.RUnlock()
-	return false
+	return !acquired
 }
 
 // KeepUp makes the caller share the work of Spill if that falls behind the writes. The share is
 // proportional to what has been written, so writes slow down evenly. The goroutine that writes must
-// call it between two Writers; that bounds the memory of the index.
+// call it between two Writers; that bounds the memory of the index while the disk has space.
 func (s *State) KeepUp() error {
 	for {
 		s.mu.RLock()
-		fill, runs, frozen := s.fillLocked(), len(s.disk.runs), s.frozen != nil
+		fill := s.fillLocked()
+		runs := len(s.view.Disk.Runs)
+		frozen := s.view.Frozen != nil
+		denied := s.denied.layer != nil
 		s.mu.RUnlock()
-		// Freezing takes no time, but a full layer leaves no space for the next one.
-		mustSpill := frozen && fill > 1 || fill > 1.25
-		isBehind := frozen && fill > 0.5 || runs > tooManyRuns
-		stepBytes := int64(s.limits().stepBytes)
+		// A full layer cannot be frozen while another one is, so its memory would keep growing.
+		// Otherwise, the background work has until maxFill to freeze it.
+		mustSpill := (frozen && fill > 1) || fill > maxFill
+		isBehind := (frozen && fill > behindFill) || runs > tooManyRuns
+		needsHelp := mustSpill || isBehind
+		stepBytes := int64(s.limits().StepBytes)
 		switch {
-		case !mustSpill && !isBehind:
-			s.owedBytes = 0
+		case denied || !needsHelp:
+			s.owedBytes = 0 // a debt that built up meanwhile would later stall one write
 			return nil
 		case !mustSpill && s.owedBytes < stepBytes:
 			return nil
 		}
-		s.owedBytes = max(s.owedBytes-stepBytes, 0)
-		if worked, err := s.Spill(); !worked || err != nil {
+		s.owedBytes = max(s.owedBytes-stepBytes, 0) // a forced step earns no credit
+		worked, err := s.Spill()
+		if err != nil {
 			return err
 		}
-	}
-}
-
-// freezeIfDue repeats the decision to freeze while it excludes both kinds of Writer, and Prune.
-func (s *State) freezeIfDue() {
-	s.pruning.Lock()
-	defer s.pruning.Unlock()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.nextStepLocked(false) == freezeLayer {
-		s.freezeLocked(s.meta.revision)
-	}
-}
-
-// freezeLocked replaces the active layer, whose last revision is horizon, with an empty one.
-func (s *State) freezeLocked(horizon int64) {
-	s.frozen = &frozenLayer{
-		layer: s.layer, horizon: horizon, garbage: s.superseded.len() + s.tombstones.len(),
-	}
-	s.layer = newLayer()
-	s.publishIndexLocked()
-	source := newLayerSource(&s.frozen.layer, s.db.Reader, s.limits().windowBytes)
-	s.work.frozen = &layerJob{
-		items: garbageMerger{superseded: s.superseded.copy(), tombstones: s.tombstones.copy()},
-		total: s.disk.total, run: s.newRunWriterLocked(source),
-	}
-}
-
-func (s *State) newRunWriterLocked(source keyrun.Source) *keyrun.Writer {
-	s.work.lastRunID++
-	return keyrun.NewWriter(s.work.lastRunID, source, s.meta.compacted, s.limits().pageBytes)
-}
-
-// layerJob writes the garbage items of the frozen layer, and then its run.
-type layerJob struct {
-	items garbageMerger
-	total int64 // the offset in the disk queue after the items written so far
-	run   *keyrun.Writer
-}
-
-// step adds about maxBytes to the batch. It returns the run once that is complete.
-func (j *layerJob) step(b pebbledb.Batch, maxBytes int) (*keyrun.Run, error) {
-	var key, value []byte
-	for b.Len() < maxBytes || b.Count() == 0 {
-		item, ok := j.items.next()
-		if !ok {
-			return j.run.Step(b, maxBytes)
-		}
-		j.total += item.sizeBytes()
-		key, value = appendQueueKey(key[:0], j.total), appendQueueValue(value[:0], item)
-		if err := b.Set(key, value); err != nil {
-			return nil, err
+		if !worked {
+			return nil
 		}
 	}
-	return nil, nil
-}
-
-// writeStep commits what one step of a job writes.
-func (s *State) writeStep(
-	step func(b pebbledb.Batch, maxBytes int) (*keyrun.Run, error),
-) (*keyrun.Run, error) {
-	stepBytes := s.limits().stepBytes
-	b := s.db.NewBatchWithSize(2*stepBytes, 2*stepBytes)
-	defer b.Close()
-	run, err := step(b, stepBytes)
-	if err != nil {
-		return nil, indexError(err)
-	}
-	return run, b.Commit()
-}
-
-func (s *State) writeFrozen() error {
-	job := s.work.frozen
-	run, err := s.writeStep(job.step)
-	if run == nil || err != nil {
-		return err
-	}
-	s.work.frozen = nil
-	return s.switchRuns(func(d *diskIndex) {
-		d.horizon = s.frozen.horizon
-		d.runs = append(slices.Clip(d.runs), run)
-		d.currentBytes += s.frozen.currentBytes
-		// The disk queue takes over the items. A compaction may have freed some since the freeze.
-		uncompacted := d.total - d.freed +
-			s.superseded.discard(d.horizon) + s.tombstones.discard(d.horizon+1)
-		d.total, d.freed = job.total, job.total-uncompacted
-		s.frozen = nil
-	})
-}
-
-// switchRuns applies a change to s.disk while s.mu is held. It then writes the header, and deletes
-// the runs that are no longer listed. A pinned State can still read them from its snapshot.
-func (s *State) switchRuns(change func(*diskIndex)) error {
-	s.pruning.Lock() // Prune must not use the queue before the header has it
-	defer s.pruning.Unlock()
-	s.mu.Lock()
-	before := s.disk.runs
-	change(&s.disk)
-	s.publishIndexLocked()
-	d := s.disk
-	s.mu.Unlock()
-	keepSections(d.runs, s.limits().sectionBytes)
-
-	b := s.db.NewBatch()
-	defer b.Close()
-	err := d.write(b)
-	for _, r := range before {
-		if !slices.Contains(d.runs, r) {
-			err = errors.Join(err, keyrun.Delete(b, r.ID))
-		}
-	}
-	if err != nil {
-		return err
-	}
-	return b.Commit()
 }

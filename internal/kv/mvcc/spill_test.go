@@ -14,6 +14,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
@@ -42,7 +44,7 @@ func awkwardKey(r *rand.Rand) []byte {
 
 // randomValue returns a value that the disk index usually repeats.
 func randomValue(r *rand.Rand) []byte {
-	return bytes.Repeat([]byte{byte('a' + r.IntN(26))}, r.IntN(9)+r.IntN(5)/4*maxInlineBytes)
+	return bytes.Repeat([]byte{byte('a' + r.IntN(26))}, r.IntN(9)+r.IntN(5)/4*index.MaxInlineBytes)
 }
 
 // mutate applies writes and compactions that depend only on the seed and the content of s.
@@ -59,7 +61,7 @@ func mutate(t *testing.T, s *State, seed uint64) (seen []string) {
 			switch n := r.IntN(100); {
 			case n == 0:
 				w.NextTxn()
-				from := w.s.meta.compacted
+				from := w.s.view.Meta.Compacted
 				_ = w.Compact(from + r.Int64N(w.Revision()-from+1)) // may be compacted already
 			case n == 1 && r.IntN(4) == 0:
 				see(w.DeleteRange([]byte{0}, []byte{0}, false))
@@ -83,7 +85,8 @@ func observe(t *testing.T, s *State, at int64, seed uint64) (out []string) {
 	r := rand.New(rand.NewPCG(seed, 3))
 	add := func(results ...any) { out = append(out, fmt.Sprintf("%+v", results)) }
 	addRange := func(res *Result, err error) {
-		if add(err); err == nil {
+		add(err)
+		if err == nil {
 			add(res.Count, res.More)
 			for _, kv := range res.KVs {
 				add(string(kv.Key), string(kv.Value))
@@ -116,11 +119,13 @@ func observe(t *testing.T, s *State, at int64, seed uint64) (out []string) {
 	list, err := s.Children(ListRequest{
 		Delimiter: "/", From: string(awkwardKey(r)), Back: r.IntN(4), Revision: at, Limit: 9,
 	})
-	if add(err); err == nil {
+	add(err)
+	if err == nil {
 		add(*list)
 	}
 	diff, err := s.Since(t.Context(), DiffRequest{Revision: at, Limit: 99})
-	if add(err); err == nil {
+	add(err)
+	if err == nil {
 		add(diff.Differences, max(diff.Changed, s.CompactRevision())) // pruning affects older ones
 	}
 	return out
@@ -166,13 +171,13 @@ func TestSpillChangesNoResult(t *testing.T) {
 			for range r.IntN(1 << r.IntN(9)) {
 				must(t, randomStep(s, r))
 			}
-			count("reads during a spill", s.frozen != nil)
+			count("reads during a spill", s.view.Frozen != nil)
 			count("reads during a merge", s.mergingRuns > 0)
-			count("reads of several runs", len(s.disk.runs) > 2)
+			count("reads of several runs", len(s.view.Disk.Runs) > 2)
 			switch r.IntN(6) {
 			case 0:
 				count("interrupted removals", s.removal.fromDisk)
-				count("interrupted runs", s.frozen != nil || s.mergingRuns > 0)
+				count("interrupted runs", s.view.Frozen != nil || s.mergingRuns > 0)
 				opts.BuildBytes, opts.ReadOnly = r.Int64N(3)*5000, true
 				_, leased := openWithLeases(t, want.db, Options{})
 				for _, opts.ReadOnly = range []bool{true, false} {
@@ -189,10 +194,10 @@ func TestSpillChangesNoResult(t *testing.T) {
 			}
 			first := s.CompactRevision()
 			for _, at := range []int64{
-				first, first + r.Int64N(s.Revision()-first+1), s.disk.horizon - r.Int64N(2),
+				first, first + r.Int64N(s.Revision()-first+1), s.view.Disk.Horizon - r.Int64N(2),
 				s.Revision(),
 			} {
-				count("reads before the horizon", at >= first && at < s.disk.horizon)
+				count("reads before the horizon", at >= first && at < s.view.Disk.Horizon)
 				checkChanges(t, s, at, rand.New(rand.NewPCG(n, uint64(at))), awkwardKey)
 				expectSame(observe(t, s, at, n), observe(t, want, at, n))
 			}
@@ -257,9 +262,9 @@ func TestIndexIsBounded(t *testing.T) {
 	s := openState(t, openDB(t), opts)
 	check := func(when string) {
 		t.Helper()
-		if s.IndexBytes() > opts.IndexBytes*5/4 || len(s.disk.runs) > tooManyRuns*5/4 {
+		if s.IndexBytes() > opts.IndexBytes*5/4 || len(s.view.Disk.Runs) > tooManyRuns*5/4 {
 			t.Fatalf("%s, the index has %d bytes and %d runs", when, s.IndexBytes(),
-				len(s.disk.runs))
+				len(s.view.Disk.Runs))
 		}
 	}
 	const keys = 20_000
@@ -272,7 +277,7 @@ func TestIndexIsBounded(t *testing.T) {
 	opts.OnLoadProgress = func(int, int) error { return errors.New("Open reads most records") }
 	s = openState(t, s.db, opts)
 	check("after a restart")
-	must(t, s.db.DeleteRange(DiskIndexRecords()))
+	must(t, s.db.DeleteRange(record.DiskIndexRecords()))
 	opts.OnLoadProgress = nil
 	s = openState(t, s.db, opts)
 	check("after a start without the disk index")
@@ -305,8 +310,8 @@ func TestSmallIndexReturnsToMemory(t *testing.T) {
 	deleteAndCompact(t, s, numberedKey(10), []byte{0})
 	spillAll(t, s)
 	s = openState(t, s.db, opts)
-	from, to := DiskIndexRecords()
-	found, err := hasKeys(s.db.Reader, pebbledb.Bounds{Lower: from, Upper: to})
+	from, to := record.DiskIndexRecords()
+	found, err := index.HasKeys(s.db.Reader, pebbledb.Bounds{Lower: from, Upper: to})
 	if found || err != nil || s.UsesDiskIndex() || s.Keys() != 10 {
 		t.Errorf("the disk index of %d keys remains: %v", s.Keys(), err)
 	}
@@ -321,8 +326,9 @@ func TestEmptyRunHidesNoKeys(t *testing.T) {
 	r, err := s.Range(t.Context(), &pb.RangeRequest{
 		Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true,
 	})
-	if must(t, err); r.Count != 300 || s.disk.runs[0].Changes != 0 || len(s.disk.runs) < 2 {
-		t.Errorf("counted %d keys in %d runs", r.Count, len(s.disk.runs))
+	must(t, err)
+	if r.Count != 300 || s.view.Disk.Runs[0].Changes != 0 || len(s.view.Disk.Runs) < 2 {
+		t.Errorf("counted %d keys in %d runs", r.Count, len(s.view.Disk.Runs))
 	}
 }
 
@@ -361,13 +367,14 @@ func TestRangeJumpsOverDeletedKeys(t *testing.T) {
 	for _, where := range []string{"memory", "a run"} {
 		var existing []string
 		visited := 0
-		err := s.ascendAt(interval{unbounded: true}, s.Revision(), false, func(e *entry) bool {
-			visited++
-			if !e.dead() {
-				existing = append(existing, e.key)
-			}
-			return len(existing) < 2
-		})
+		err := s.view.AscendAt(index.Interval{Unbounded: true}, s.Revision(), index.WithoutValues,
+			func(e *index.Entry) bool {
+				visited++
+				if !e.Dead() {
+					existing = append(existing, e.Key)
+				}
+				return len(existing) < 2
+			})
 		want := []string{string(numberedKey(0)), string(numberedKey(head))}
 		if err != nil || !slices.Equal(existing, want) || visited > keys/8 {
 			t.Errorf("tombstones in %s: found %q after %d keys: %v", where, existing, visited, err)
@@ -424,7 +431,8 @@ func TestSpillConcurrently(t *testing.T) {
 	}
 	for i := range int64(300) {
 		for _, s := range []*State{want, s} {
-			if churn(t, s, 3); i%40 == 39 {
+			churn(t, s, 3)
+			if i%40 == 39 {
 				compactTo(t, s, s.Revision()-i%3*30)
 			}
 		}
@@ -454,7 +462,7 @@ func TestCorruptIndexIsNeverServed(t *testing.T) {
 	intact := fill()
 	want, err := intact.Range(t.Context(), all)
 	must(t, err)
-	from, to := DiskIndexRecords()
+	from, to := record.DiskIndexRecords()
 	it, err := intact.db.NewIter(pebbledb.Bounds{Lower: from, Upper: to})
 	must(t, err)
 	defer it.Close()
@@ -487,16 +495,17 @@ func TestRollbackDoesNotResurrectKeys(t *testing.T) {
 		opts := Options{IndexBytes: 16 << 10, OnRebuild: func(error) { rebuilt = true }}
 		s := openState(t, openDB(t), opts)
 		putKeys(t, s, 0, 500)
-		header, closer, err := s.db.Get([]byte(diskHeaderKey))
+		header, closer, err := s.db.Get([]byte(index.DiskHeaderKey))
 		must(t, err)
 		header = bytes.Clone(header)
-		must(t, closer.Close(), s.db.Delete([]byte(diskHeaderKey)))
+		must(t, closer.Close(), s.db.Delete([]byte(index.DiskHeaderKey)))
 
 		older := openState(t, s.db, Options{ReadOnly: true}) // so that it leaves the runs
 		putKeys(t, older, 0, 20)
 		putKeys(t, older, 0, 20)
 		deleteAndCompact(t, older, numberedKey(map[bool]int{true: 7, false: 999}[deletes]), nil)
-		must(t, s.db.Set([]byte(diskHeaderKey), header), s.db.Set([]byte("h"), []byte("its own")))
+		must(t, s.db.Set([]byte(index.DiskHeaderKey), header),
+			s.db.Set([]byte("h"), []byte("its own")))
 
 		opts.Verify = true
 		s = openState(t, s.db, opts)
@@ -513,7 +522,7 @@ func TestRollbackDoesNotResurrectKeys(t *testing.T) {
 
 // TestOpenDistrustsVersions loads a history in which a key is created twice without a deletion.
 func TestOpenDistrustsVersions(t *testing.T) {
-	db, l := openDB(t), NewLoader(0, true)
+	db, l := openDB(t), record.NewLoader(0, true)
 	b := db.NewBatch()
 	for main := int64(2); main < 100; main++ {
 		must(t, l.Add(b, Change{Revision: Revision{Main: main}, KV: &mvccpb.KeyValue{
@@ -563,17 +572,6 @@ func TestSpillAfterAbort(t *testing.T) {
 	}
 }
 
-func FuzzDiskQueue(f *testing.F) {
-	f.Add(appendQueueKey(nil, 70)[2:], appendQueueValue(nil, garbageItem{at: 4, key: "k"}))
-	f.Fuzz(func(t *testing.T, rest, value []byte) {
-		key := append(queueBounds().Lower, rest...)
-		if d, err := decodeQueueItem(key, value); err == nil &&
-			!bytes.Equal(appendQueueValue(appendQueueKey(nil, d.total), d), append(key, value...)) {
-			t.Errorf("item %x was decoded as %+v", value, d)
-		}
-	})
-}
-
 func putAndDelete(t *testing.T, s *State, key []byte) {
 	write(t, s, func(w *Writer) {
 		w.Put(key, nil, 0)
@@ -582,4 +580,32 @@ func putAndDelete(t *testing.T, s *State, key []byte) {
 			t.Fatal(err)
 		}
 	})
+}
+
+func TestSmallRangeOnDiskIsRecognized(t *testing.T) {
+	const maxBytes = 32 << 10
+	want, s := openState(t, openDB(t), Options{}),
+		openState(t, openDB(t), Options{IndexBytes: 64 << 10})
+	for _, s := range []*State{want, s} {
+		write(t, s, func(w *Writer) { w.Put([]byte("large"), make([]byte, maxBytes), 0) })
+		putKeys(t, s, 0, 3000)
+	}
+	for name, c := range map[string]struct {
+		key, end []byte
+		small    bool
+	}{
+		"a few keys":    {numberedKey(10), numberedKey(20), true},
+		"no keys":       {[]byte("a"), []byte("b"), true},
+		"many keys":     {numberedKey(10), numberedKey(2000), false},
+		"a large value": {[]byte("l"), []byte("m"), false},
+	} {
+		if _, ok := s.SmallRangeBytes(c.key, c.end, maxBytes); ok {
+			t.Errorf("%s: the size is known without the disk index", name)
+		}
+		wantBytes, _ := want.SmallRangeBytes(c.key, c.end, maxBytes)
+		size, small := s.SmallRangeBytesOnDisk(c.key, c.end, maxBytes)
+		if size != wantBytes || small != c.small {
+			t.Errorf("%s: %d bytes, want %d; small: %t", name, size, wantBytes, small)
+		}
+	}
 }

@@ -11,6 +11,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/read"
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
@@ -28,7 +31,7 @@ func openDB(t *testing.T) pebbledb.DB {
 		}
 	})
 	b := db.NewBatch()
-	if err := errors.Join(Create(b), b.Commit()); err != nil {
+	if err := errors.Join(record.Create(b), b.Commit()); err != nil {
 		t.Fatal(err)
 	}
 	return db
@@ -113,7 +116,7 @@ func TestReadCachesValue(t *testing.T) {
 	write(t, s, func(w *Writer) { w.Put([]byte("k"), []byte("2"), 0) })
 	s = openState(t, db, Options{})
 	inMemory := func() string {
-		if value := s.live.get("k").value.Load(); value != nil {
+		if value := s.view.Active.Existing("k").CachedValue(); value != nil {
 			return string(*value)
 		}
 		return "none"
@@ -134,18 +137,17 @@ func TestReadCachesValue(t *testing.T) {
 		}
 	}
 	s.DropValueCache()
-	if got := inMemory(); got != "none" || s.cache.used != 0 || s.cache.queue != nil {
-		t.Errorf("after DropValueCache: %s is cached, and %d bytes are used", got,
-			s.cache.used)
+	if used, _ := s.ValueCache(); inMemory() != "none" || used != 0 {
+		t.Errorf("after DropValueCache: %s is cached, and %d bytes are used", inMemory(), used)
 	}
 	if got, err := s.Range(context.Background(), &pb.RangeRequest{Key: []byte("k")}); err != nil ||
 		string(got.KVs[0].Value) != "2" || inMemory() != "2" {
 		t.Errorf("%v, %v; %s is in memory", got, err, inMemory())
 	}
-	written := new(entry)
-	written.value.Store(new([]byte))
-	s.cache.add(written)
-	if s.DropValueCache(); written.value.Load() == nil {
+	written := index.NewPut("k", Revision{}, new([]byte))
+	s.view.Cache.Add(written)
+	s.DropValueCache()
+	if written.CachedValue() == nil {
 		t.Error("DropValueCache evicted an uncommitted value")
 	}
 }
@@ -154,7 +156,7 @@ func TestReadCachesValue(t *testing.T) {
 func TestLongScans(t *testing.T) {
 	db := openDB(t)
 	s := openState(t, db, Options{ValueCacheBytes: 1})
-	const keys = shortScan + 10
+	const keys = read.ShortScan + 10
 	write(t, s, func(w *Writer) {
 		for i := range keys {
 			w.Put(fmt.Appendf(nil, "%05d", i), []byte("1"), 0)
@@ -174,12 +176,13 @@ func TestLongScans(t *testing.T) {
 	}{
 		"one": {&pb.RangeRequest{Key: []byte("00007")}, 1, "2"},
 		"just short": {
-			&pb.RangeRequest{Key: []byte("0"), RangeEnd: fmt.Appendf(nil, "%05d", shortScan)},
-			shortScan, "2",
+			&pb.RangeRequest{Key: []byte("0"), RangeEnd: fmt.Appendf(nil, "%05d", read.ShortScan)},
+			read.ShortScan, "2",
 		},
 		"just long": {
-			&pb.RangeRequest{Key: []byte("0"), RangeEnd: fmt.Appendf(nil, "%05d", shortScan+1)},
-			shortScan + 1, "2",
+			&pb.RangeRequest{Key: []byte("0"),
+				RangeEnd: fmt.Appendf(nil, "%05d", read.ShortScan+1)},
+			read.ShortScan + 1, "2",
 		},
 		"all": {&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}, keys, "2"},
 		"all, before": {
@@ -230,12 +233,12 @@ func TestMissingRecord(t *testing.T) {
 	s := openState(t, db, Options{})
 	write(t, s, func(w *Writer) { w.Put([]byte("k"), []byte("1"), 0) })
 	s = openState(t, db, Options{})
-	if err := db.Delete(appendRecordKey(nil, Revision{2, 0})); err != nil {
+	if err := db.Delete(record.AppendKey(nil, Revision{Main: 2, Sub: 0})); err != nil {
 		t.Fatal(err)
 	}
 	if res, err := s.Range(context.Background(), &pb.RangeRequest{
 		Key: []byte("k"),
-	}); !errors.Is(err, errRevisionPruned) {
+	}); !errors.Is(err, record.ErrPruned) {
 		t.Errorf("%+v, %v", res, err)
 	}
 }
@@ -293,7 +296,7 @@ func TestPruneOfAHotKey(t *testing.T) {
 	if want := revisions / 2 / 100; steps < want || steps > want+1 {
 		t.Errorf("%d pruning steps, want %d", steps, want)
 	}
-	if got := len(s.live.get("hot").older()); got != revisions/2 {
+	if got := len(s.view.Active.Existing("hot").Older()); got != revisions/2 {
 		t.Errorf("%d older revisions are kept, want %d", got, revisions/2)
 	}
 	res, err := s.Range(context.Background(), &pb.RangeRequest{Key: []byte("hot"), Revision: half})
@@ -310,8 +313,8 @@ func TestPruneOfAHotKey(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if e := s.live.get("hot"); len(e.older()) != 0 || e.main != s.Revision() {
-		t.Errorf("%d older revisions are kept after all were compacted", len(e.older()))
+	if e := s.view.Active.Existing("hot"); len(e.Older()) != 0 || e.Main != s.Revision() {
+		t.Errorf("%d older revisions are kept after all were compacted", len(e.Older()))
 	}
 }
 
@@ -344,5 +347,22 @@ func TestOpenReportsProgress(t *testing.T) {
 		OnLoadProgress: func(int, int) error { return enough },
 	}); !errors.Is(err, enough) {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestMemoryEstimateFollowsTheKeyLength(t *testing.T) {
+	s := openState(t, openDB(t), Options{})
+	write(t, s, func(w *Writer) {
+		w.Put(make([]byte, 10), nil, 0)
+		w.Put(make([]byte, 490), nil, 0)
+	})
+	putAndDelete(t, s, []byte("deleted"))
+	write(t, s, func(w *Writer) { w.BumpRevision(1) })
+	compactTo(t, s, s.Revision())
+	pruneAll(t, s)
+	for _, s := range []*State{s, openState(t, s.db, Options{})} {
+		if got, want := s.IndexBytes(), int64(2*index.KeyOverheadBytes+500); got != want {
+			t.Errorf("got %d bytes, want %d", got, want)
+		}
 	}
 }

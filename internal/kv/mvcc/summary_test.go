@@ -9,6 +9,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
@@ -60,7 +61,7 @@ func TestSummariesYieldTheSameIndex(t *testing.T) {
 			if err := db.Flush(); err != nil {
 				t.Fatal(err)
 			}
-			if !slices.Equal(sizesOf(t, db, ChangeSizes), sizesOf(t, db, Changes)) {
+			if !slices.Equal(sizesOf(t, db, record.ChangeSizes), sizesOf(t, db, record.Changes)) {
 				t.Fatalf("seed %d: ChangeSizes differs from Changes", seed)
 			}
 			want := dump(openState(t, db, Options{Collector: collect(t, db), Verify: true}))
@@ -100,7 +101,7 @@ func sizesOf(
 // inParts rebuilds the index of s in as many parts as possible.
 func inParts(t *testing.T, s *State) *State {
 	t.Helper()
-	tables, err := revisionTables(s.db, 0)
+	tables, err := record.Tables(s.db, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -114,14 +115,15 @@ func inParts(t *testing.T, s *State) *State {
 func TestOpenReadsSummarizedRecordsOnlyToVerify(t *testing.T) {
 	for name, damage := range map[string][]byte{
 		"malformed": {0xff},
-		"different": appendRecord(nil, 5, record{key: []byte("other"), create: 5, version: 1}),
+		"different": record.Append(nil, 5,
+			record.Record{Key: []byte("other"), Create: 5, Version: 1}),
 	} {
 		s := openState(t, openDB(t), Options{})
 		putMany(t, s, 100, 32<<10)
 		if n := summarize(t, s, math.MaxInt); n != 3 || s.SummaryDue() {
 			t.Fatalf("wrote %d summaries, want 3; another is due: %v", n, s.SummaryDue())
 		}
-		key := appendRecordKey(nil, Revision{Main: 5})
+		key := record.AppendKey(nil, Revision{Main: 5})
 		if err := s.db.Set(key, damage); err != nil {
 			t.Fatal(err)
 		}
@@ -140,7 +142,7 @@ func TestBufferedSummaries(t *testing.T) {
 	s := openState(t, openDB(t), Options{SummaryBytes: 1})
 	putMany(t, s, 10*summaryBufferShare, 100)
 	summarize(t, s, 15) // one for each record
-	last, err := lastSummarized(s.db.Reader)
+	last, err := record.LastSummarized(s.db.Reader)
 	if err != nil || last.Main < 10 || last == s.summarized {
 		t.Fatalf("summaries up to %v are written, want about 10 of 15: %v", last, err)
 	}
@@ -156,9 +158,9 @@ func TestBufferedSummaries(t *testing.T) {
 	}
 	summarize(t, s, 30)
 	again := openState(t, s.db, Options{Verify: true})
-	if again.Keys() != s.Keys() || again.superseded.len() != 0 {
+	if again.Keys() != s.Keys() || again.superseded.Len() != 0 {
 		t.Errorf("%d of %d keys, and %d superseded revisions", again.Keys(), s.Keys(),
-			again.superseded.len())
+			again.superseded.Len())
 	}
 }
 
@@ -166,7 +168,8 @@ func TestSummariesLagOnlyBehindNewWrites(t *testing.T) {
 	s := openState(t, openDB(t), Options{})
 	putMany(t, s, 320, 32<<10)
 	s = openState(t, s.db, Options{})
-	if summarize(t, s, 4); s.SummariesLag() {
+	summarize(t, s, 4)
+	if s.SummariesLag() {
 		t.Error("existing data counts as lag")
 	}
 	putMany(t, s, 100, 32<<10)
@@ -181,10 +184,12 @@ func TestSummariesLagOnlyBehindNewWrites(t *testing.T) {
 
 func TestSmallRecordsAreNotSummarized(t *testing.T) {
 	s := openState(t, openDB(t), Options{})
-	if putMany(t, s, 3*maxSummaryRecords, 512); summarize(t, s, 1) != 0 || s.SummaryDue() {
+	putMany(t, s, 3*maxSummaryRecords, 512)
+	if summarize(t, s, 1) != 0 || s.SummaryDue() {
 		t.Error("small records are summarized")
 	}
-	if putMany(t, s, 100, 64<<10); !s.SummaryDue() || summarize(t, s, 3) != 3 {
+	putMany(t, s, 100, 64<<10)
+	if !s.SummaryDue() || summarize(t, s, 3) != 3 {
 		t.Error("the small records are not summarized once the average is large")
 	}
 }
@@ -198,7 +203,7 @@ func TestPruneStepOfSummariesIsBounded(t *testing.T) {
 	summarize(t, s, math.MaxInt)
 	compactTo(t, s, s.Revision())
 	count := func() (n int) {
-		it, err := s.db.NewIter(summariesFrom(Revision{}))
+		it, err := s.db.NewIter(record.SummariesFrom(Revision{}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -215,7 +220,8 @@ func TestPruneStepOfSummariesIsBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 		before := left
-		if left = count(); before-left > limit/summaryCost {
+		left = count()
+		if before-left > limit/summaryCost {
 			t.Fatalf("one step deleted %d summaries", before-left)
 		}
 	}
@@ -233,14 +239,14 @@ func TestPartsDoNotSplitATransaction(t *testing.T) {
 		w.Put([]byte("a"), nil, 0)
 		w.Put([]byte("b"), nil, 0)
 	})
-	parts, err := s.readParts([]table{
-		{first: appendRecordKey(nil, Revision{2, 0}), records: 1},
-		{first: appendRecordKey(nil, Revision{2, 1}), records: 1},
+	parts, err := s.readParts([]record.Table{
+		{First: record.AppendKey(nil, Revision{Main: 2, Sub: 0}), Records: 1},
+		{First: record.AppendKey(nil, Revision{Main: 2, Sub: 1}), Records: 1},
 	}, 1, &loadProgress{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if all := slices.Concat(parts[0].list, parts[1].list); all[0].sized&followedBit == 0 {
+	if !buildFrom(t, s, parts).view.Active.Existing("a").GarbageAt(0).Followed() {
 		t.Error("the first change is not marked as followed")
 	}
 }
@@ -249,22 +255,25 @@ const goldenSummary = "\xac\x02\x01\x05\x09" + "\x06\x02by\x01a\x02\x03\x07" +
 	"\xad\x02\x00\x00\x03" + "\x01\x01a"
 
 func TestSummaryBytes(t *testing.T) {
-	got := appendSummarized(nil, Revision{300, 1}, record{
-		key: []byte("a"), value: []byte("value"), create: 298, version: 3, lease: 7,
-		attribution: []byte("by"),
+	got := record.AppendSummarized(nil, Revision{Main: 300, Sub: 1}, record.Record{
+		Key: []byte("a"), Value: []byte("value"), Create: 298, Version: 3, Lease: 7,
+		Attribution: []byte("by"),
 	})
-	got = appendSummarized(got, Revision{301, 0}, record{key: []byte("a"), tombstone: true})
+	got = record.AppendSummarized(got, Revision{Main: 301, Sub: 0},
+		record.Record{Key: []byte("a"), Tombstone: true})
 	if string(got) != goldenSummary {
 		t.Errorf("got %q, want %q", got, goldenSummary)
 	}
-	if err := new(Collector).Add(summaryKey(Revision{301, 0}), got); err != nil {
+	if err := new(Collector).Add(record.SummaryKey(Revision{Main: 301, Sub: 0}), got); err != nil {
 		t.Error(err)
 	}
 	for name, err := range map[string]error{
-		"truncated":     new(Collector).Add(summaryKey(Revision{301, 0}), got[:len(got)-1]),
-		"after its key": new(Collector).Add(summaryKey(Revision{300, 1}), got),
-		"out of order":  new(Collector).Add(summaryKey(Revision{301, 0}), slices.Repeat(got, 2)),
-		"short key":     new(Collector).Add([]byte{summaryPrefix}, got),
+		"truncated": new(Collector).Add(record.SummaryKey(Revision{Main: 301, Sub: 0}),
+			got[:len(got)-1]),
+		"after its key": new(Collector).Add(record.SummaryKey(Revision{Main: 300, Sub: 1}), got),
+		"out of order": new(Collector).Add(record.SummaryKey(Revision{Main: 301, Sub: 0}),
+			slices.Repeat(got, 2)),
+		"short key": new(Collector).Add([]byte{record.SummaryPrefix}, got),
 	} {
 		if !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s: got %v", name, err)
@@ -276,13 +285,13 @@ func FuzzSummary(f *testing.F) {
 	f.Add([]byte(goldenSummary))
 	f.Fuzz(func(t *testing.T, value []byte) {
 		var again []byte
-		err := eachSummarized(summaryKey(Revision{Main: 1000}), value,
-			func(_ Revision, _ record, encoded []byte) error {
+		err := record.EachSummarized(record.SummaryKey(Revision{Main: 1000}), value,
+			func(_ Revision, _ record.Record, encoded []byte) error {
 				again = append(again, encoded...)
 				return nil
 			})
-		if err != nil && !errors.Is(err, ErrMalformed) ||
-			err == nil && !slices.Equal(again, value) {
+		if (err != nil && !errors.Is(err, ErrMalformed)) ||
+			(err == nil && !slices.Equal(again, value)) {
 			t.Errorf("decoded %x as %x: %v", value, again, err)
 		}
 	})

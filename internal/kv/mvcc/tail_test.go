@@ -1,7 +1,9 @@
 package mvcc
 
 import (
+	"math"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"testing"
 
@@ -9,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/read"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
@@ -20,7 +23,7 @@ func TestLastKeys(t *testing.T) {
 		putKeys(t, s, 0, keys)
 		revisions := []int64{s.Revision() / 2, s.Revision(), 0}
 		write(t, s, func(w *Writer) {
-			w.Put([]byte(highKey+"\xff"), nil, 0)
+			w.Put([]byte(read.HighKey+"\xff"), nil, 0)
 			for _, gap := range [][2]int{{keys - 5, keys - 2}, {2000, 2900}} {
 				_, _, err := w.DeleteRange(numberedKey(gap[0]), numberedKey(gap[1]), false)
 				must(t, err)
@@ -52,11 +55,12 @@ func TestLastKeys(t *testing.T) {
 			Key: []byte("key/"), RangeEnd: []byte("key0"), Limit: 1,
 			SortOrder: pb.RangeRequest_DESCEND,
 		}
-		p, err := s.plan(t.Context(), last, nil)
-		must(t, err)
-		p.release()
-		if size := s.RangeBytes(last, 1<<30); len(p.matches) != 2 || size > 6*ResponseBytes(16) {
-			t.Errorf("%s: the last key takes %d matches and %d bytes", name, len(p.matches), size)
+		if size := s.RangeBytes(last, 1<<30); size > 6*read.ResponseBytes(16) {
+			t.Errorf("%s: the last key takes %d bytes", name, size)
+		}
+		// Listing all keys would take 24 bytes for each.
+		if size := allocatedBy(t, s, last); size > keys*16 {
+			t.Errorf("%s: the last key allocates %d bytes", name, size)
 		}
 	}
 }
@@ -72,7 +76,7 @@ func TestLastKeysOfFewLargeValues(t *testing.T) {
 			}
 		})
 	}
-	maxBytes := 3 * ResponseBytes(valueBytes)
+	maxBytes := 3 * read.ResponseBytes(valueBytes)
 	for _, revision := range []int64{0, s.Revision() - 1} {
 		req := &pb.RangeRequest{
 			Key: []byte("key/"), RangeEnd: []byte("key0"), Revision: revision, Limit: 1,
@@ -86,4 +90,19 @@ func TestLastKeysOfFewLargeValues(t *testing.T) {
 			t.Errorf("revision %d: estimated %d bytes for %+v", revision, size, r)
 		}
 	}
+}
+
+// allocatedBy returns the fewest bytes that one of several calls of Range allocates. The others may
+// fill a cache or a pool, or coincide with the work of Pebble.
+func allocatedBy(t *testing.T, s *State, req *pb.RangeRequest) uint64 {
+	least := uint64(math.MaxUint64)
+	for range 10 {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		_, err := s.Range(t.Context(), req)
+		runtime.ReadMemStats(&after)
+		must(t, err)
+		least = min(least, after.TotalAlloc-before.TotalAlloc)
+	}
+	return least
 }

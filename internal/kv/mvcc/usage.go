@@ -1,5 +1,7 @@
 package mvcc
 
+import "github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
+
 // IndexBytes estimates the memory of the key index, including the retained older revisions. It is
 // safe for concurrent use and does not wait for a Writer.
 func (s *State) IndexBytes() int64 {
@@ -12,30 +14,21 @@ func (s *State) IndexBytes() int64 {
 
 // ValueCache returns the memory that the value cache uses, and the number of small values that
 // requests have read from Pebble. It is safe for concurrent use.
-func (s *State) ValueCache() (usedBytes int64, misses uint64) {
-	c := s.cache
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.used + c.stored.usedBytes(), c.misses.Load()
-}
+func (s *State) ValueCache() (usedBytes int64, misses uint64) { return s.view.Cache.Usage() }
 
 // ResizeValueCache sets the size of the value cache, and evicts values that no longer fit. It is
 // safe for concurrent use.
-func (s *State) ResizeValueCache(sizeBytes int64) {
-	c := s.cache
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.budget = sizeBytes
-	c.trim(sizeBytes)
-	c.stored.trim(sizeBytes / storedShare)
-}
+func (s *State) ResizeValueCache(sizeBytes int64) { s.view.Cache.Resize(sizeBytes) }
 
 // StoredBytes estimates the size of the records in SSTables, as a snapshot stream carries them. It
 // is safe for concurrent use.
 func (s *State) StoredBytes() (sizeBytes int64, err error) {
-	tables, err := revisionTables(s.db, 0)
-	for _, t := range tables {
-		sizeBytes += t.keyBytes + t.sizeBytes
+	tables, err := record.Tables(s.db, 0)
+	if err != nil {
+		return 0, err
 	}
-	return sizeBytes, err
+	for _, t := range tables {
+		sizeBytes += t.PebbleKeyBytes + t.ValueBytes
+	}
+	return sizeBytes, nil
 }

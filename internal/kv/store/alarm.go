@@ -3,13 +3,13 @@ package store
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -38,6 +38,7 @@ func (a Alarm) message() *pb.AlarmMember {
 }
 
 // alarmTable holds the active alarms. A slice is immutable once it is stored in the table.
+// Invariant: the alarms ascend strictly by Alarm.compare, on which the binary search relies.
 type alarmTable struct{ cell[[]Alarm] }
 
 func (t *alarmTable) active(kind pb.AlarmType) bool {
@@ -45,19 +46,20 @@ func (t *alarmTable) active(kind pb.AlarmType) bool {
 }
 
 func (t *alarmTable) write(b pebbledb.Batch) error {
-	return writeJSON(b, metaAlarms, "alarm table", t.load())
+	rows := t.load()
+	if i := firstUnordered(rows); i >= 0 {
+		// The next start would reject the table as corrupt.
+		return assert.Failed("alarm %v follows a lower one, not %v", rows[i], rows[i-1])
+	}
+	return writeJSON(b, metaAlarms, "alarm table", rows)
 }
 
 func (t *alarmTable) read(db pebbledb.Reader) error {
 	t.value = new([]Alarm)
-	text, closer, err := db.Get([]byte(metaAlarms))
-	if errors.Is(err, pebbledb.ErrNotFound) {
-		return nil
+	text, found, err := readRecord(db, metaAlarms, "alarm table")
+	if err != nil || !found {
+		return err
 	}
-	if err != nil {
-		return fmt.Errorf("failed to read the alarm table: %w", err)
-	}
-	defer closer.Close()
 	*t.value, err = decodeAlarms(text)
 	return err
 }
@@ -67,16 +69,24 @@ func decodeAlarms(text []byte) ([]Alarm, error) {
 	if err := json.Unmarshal(text, &rows); err != nil {
 		return nil, fmt.Errorf("%w: alarm table: %w", ErrDamaged, err)
 	}
-	for i := 1; i < len(rows); i++ {
-		if rows[i-1].compare(rows[i]) >= 0 {
-			return nil, fmt.Errorf("%w: alarm table entry %d is out of order", ErrDamaged, i)
-		}
+	if i := firstUnordered(rows); i >= 0 {
+		return nil, fmt.Errorf("%w: alarm table entry %d is out of order", ErrDamaged, i)
 	}
 	return rows, nil
 }
 
+// firstUnordered returns the position of the first alarm that is not above its predecessor, or -1.
+func firstUnordered(rows []Alarm) int {
+	for i := 1; i < len(rows); i++ {
+		if rows[i-1].compare(rows[i]) >= 0 {
+			return i
+		}
+	}
+	return -1
+}
+
 // alarm executes an alarm request. As in etcd, the response contains the alarms that were listed,
-// activated or deactivated.
+// activated or deactivated. replayed is set for a request from etcd's log.
 func (a *applier) alarm(r *pb.AlarmRequest, replayed bool) (*pb.AlarmResponse, error) {
 	resp := &pb.AlarmResponse{Header: revisionHeader(a.Revision())}
 	row := Alarm{Member: group.MemberID(r.MemberID), Type: r.Alarm}
@@ -88,12 +98,14 @@ func (a *applier) alarm(r *pb.AlarmRequest, replayed bool) (*pb.AlarmResponse, e
 		return resp, nil
 	case pb.AlarmRequest_ACTIVATE:
 		if row.Type == pb.AlarmType_NONE {
-			return resp, nil
+			return resp, nil // as in etcd, NONE activates nothing
+		}
+		// etcd has no limit, and its members have accepted a replayed alarm.
+		isFull := len(rows) >= maxAlarms && !replayed
+		if !found && isFull {
+			return nil, ErrTooManyAlarms
 		}
 		if !found {
-			if len(rows) >= maxAlarms && !replayed { // etcd has no limit
-				return nil, ErrTooManyAlarms
-			}
 			a.alarms.set(slices.Insert(slices.Clone(rows), i, row))
 		}
 	case pb.AlarmRequest_DEACTIVATE:
@@ -108,6 +120,7 @@ func (a *applier) alarm(r *pb.AlarmRequest, replayed bool) (*pb.AlarmResponse, e
 	return resp, nil
 }
 
+// alarmsOf returns the alarms of the given type, or all of them for NONE.
 func alarmsOf(rows []Alarm, kind pb.AlarmType) []*pb.AlarmMember {
 	var out []*pb.AlarmMember
 	for _, a := range rows {
@@ -137,7 +150,7 @@ func (t *alarmTable) checkAllowed(o command.Operation) error {
 // Alarms returns the active alarms of the given type, or of all types for NONE, sorted by type and
 // member.
 func (r *metadataReader) Alarms(kind pb.AlarmType) []*pb.AlarmMember {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	return alarmsOf(g.tables().alarms.load(), kind)
 }
@@ -145,7 +158,7 @@ func (r *metadataReader) Alarms(kind pb.AlarmType) []*pb.AlarmMember {
 // AlarmActive reports whether an alarm of the given type is active for the member or for the whole
 // cluster.
 func (r *metadataReader) AlarmActive(kind pb.AlarmType, member group.MemberID) bool {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	return slices.ContainsFunc(g.tables().alarms.load(), func(a Alarm) bool {
 		return a.Type == kind && (a.Member == member || a.Member == 0)

@@ -112,15 +112,15 @@ func TestAlarmTableIsBounded(t *testing.T) {
 	}
 	for i, r := range entries[0].Results {
 		if err := r.(*Result).Err; (i < maxAlarms) != (err == nil) ||
-			err != nil && !errors.Is(err, ErrTooManyAlarms) {
+			(err != nil && !errors.Is(err, ErrTooManyAlarms)) {
 			t.Errorf("alarm %d: %v", i, err)
 		}
 	}
 }
 
-// TestR10NoSpaceIsDecidedFromTheTable checks that a NOSPACE alarm on any member rejects exactly the
+// TestNoSpaceIsDecidedFromTheTable checks that a NOSPACE alarm on any member rejects exactly the
 // commands that consume space, starting within the same entry.
-func TestR10NoSpaceIsDecidedFromTheTable(t *testing.T) {
+func TestNoSpaceIsDecidedFromTheTable(t *testing.T) {
 	s := mustCreate(t, testOptions(vfs.NewMem()))
 	defer mustClose(t, s)
 	put := &pb.PutRequest{Key: []byte("k"), Value: []byte("v")}
@@ -154,7 +154,7 @@ func TestR10NoSpaceIsDecidedFromTheTable(t *testing.T) {
 	}
 	for i, r := range entries[0].Results {
 		if err := r.(*Result).Err; errors.Is(err, ErrNoSpace) != rejected[i] ||
-			err != nil && !rejected[i] {
+			(err != nil && !rejected[i]) {
 			t.Errorf("%d: %v: %v", i, reqs[i], err)
 		}
 	}
@@ -168,7 +168,7 @@ func TestCorruptAlarmsAreRejected(t *testing.T) {
 	} {
 		opts := testOptions(vfs.NewMem())
 		s := mustCreate(t, opts)
-		g := s.generation()
+		g := s.acquire()
 		if err := g.db.Set([]byte(trimmed(name)), []byte(record)); err != nil {
 			t.Fatal(err)
 		}
@@ -215,10 +215,10 @@ func TestDowngradeIsKept(t *testing.T) {
 	}
 }
 
-// TestR30CheckpointsDependOnlyOnEntries checks that two stores that apply the same entries in
+// TestCheckpointsDependOnlyOnEntries checks that two stores that apply the same entries in
 // batches of different sizes have the same checkpoints, that a different entry changes all later
 // checkpoints, and that at most maxCheckpoints are retained.
-func TestR30CheckpointsDependOnlyOnEntries(t *testing.T) {
+func TestCheckpointsDependOnlyOnEntries(t *testing.T) {
 	run := func(step int, odd int) []Checkpoint {
 		s := mustCreate(t, testOptions(vfs.NewMem()))
 		defer mustClose(t, s)

@@ -6,7 +6,8 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/assert"
+	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -22,8 +23,8 @@ const (
 	// defaultBatchBytes is the mvcc.Writer.WrittenBytes at which a batch ends. It exceeds what the
 	// entries of a full Apply call usually write, so only entries with a large effect are divided.
 	defaultBatchBytes = 4 << 20
-	// minBatchBytes is the smallest initial size of a batch. Pebble requires a power-of-two number
-	// of KiB, and copies a batch each time it grows.
+	// minBatchBytes is the smallest initial size of a batch. Pebble copies a batch each time it
+	// doubles its size.
 	minBatchBytes = 4 << 10
 	// maxRetainedBatchBytes is the size of the largest batch whose memory is reused.
 	maxRetainedBatchBytes = 4 << 20
@@ -39,9 +40,10 @@ func (s *Store) Apply(entries []group.Entry, pos group.Position) error {
 type applyCall struct {
 	rest []group.Entry  // the entries that have not been applied
 	end  group.Position // the position after the last of them
-	// expected is the number of entries for which the next batch allocates memory.
+	// expected is the number of entries for which the next batch allocates memory. Once a call has
+	// been divided, the previous batch is a better guess than all remaining entries.
 	expected int
-	long     bool // see Store.isLong
+	long     bool // the entries touch too many keys to block readers; see Store.isLong
 	commandSource
 	responseBudget
 }
@@ -49,16 +51,20 @@ type applyCall struct {
 // apply applies the entries. If decoded is not nil, it holds their decoded commands.
 func (s *Store) apply(entries []group.Entry, pos group.Position, decoded []decodedCommand) error {
 	if s.opts.Now != nil {
+		// The arguments are evaluated here, so the first one is the start time.
 		defer s.measure(s.opts.Now(), len(entries), pos.Index)
 	}
-	g := s.generation()
+	g := s.acquire()
 	defer s.release(g)
 	call := applyCall{
 		rest: entries, end: pos, expected: len(entries),
+		// ApplyQuick has already excluded long commands.
 		long:           decoded == nil && s.isLong(g, entries),
 		commandSource:  commandSource{reader: s.reader, decoded: decoded},
 		responseBudget: responseBudget{responseBytes: s.opts.ResponseBytes},
 	}
+	// Each batch applies at least one entry, so the loop ends. A call without entries still writes
+	// one batch, which stores the position.
 	for {
 		if err := s.applyBatch(g, &call); err != nil {
 			return err
@@ -74,6 +80,14 @@ func (s *Store) applyBatch(g *generation, call *applyCall) error {
 	if err := s.awaitWritable(g); err != nil {
 		return err
 	}
+	// A restart would apply the entries after a lower position for a second time. An equal one is
+	// valid, because a restore applies the commands of an entry in separate calls.
+	appliedIndex := s.position.Load().Index
+	if call.end.Index < appliedIndex {
+		return assert.Failed("the position %d is not below the applied index %d", call.end.Index,
+			appliedIndex)
+	}
+	// The key index would outgrow its memory if the writes were faster than the indexer.
 	if err := g.state.KeepUp(); err != nil {
 		return s.checkApply(g, err)
 	}
@@ -81,22 +95,24 @@ func (s *Store) applyBatch(g *generation, call *applyCall) error {
 	batch := g.db.NewBatchWithSize(sizeBytes, maxRetainedBatchBytes)
 	defer batch.Close()
 	recording := s.observer != nil && s.observer.Recording()
-	var keys *mvcc.Writer
 	// A write that waits for a flush must not block reads, status and metrics. It waits forever if
 	// the disk hangs.
-	if call.long || g.monitor.stall.isNear(sizeBytes, &s.opts) {
+	mayTakeLong := call.long || g.monitor.stall.isNear(sizeBytes, &s.opts)
+	var keys *mvcc.Writer
+	if mayTakeLong {
 		keys = g.state.BeginLong(batch)
 	} else {
 		keys = g.state.Begin(batch)
 	}
 	a := newApplier(g, keys, batch, s.opts.Leases)
-	a.commandSource, a.responseBudget = call.commandSource, call.responseBudget
+	a.commandSource = call.commandSource
+	a.responseBudget = call.responseBudget
 	a.quotas.trackUsage(keys)
+	if o, ok := s.observer.(SizeObserver); ok {
+		keys.Resized = o.Resized
+	}
 	if recording {
-		a.Record(commands)
-		if o, ok := s.observer.(PreviousObserver); ok && o.RecordingPrevious() {
-			a.RecordPrevious()
-		}
+		s.recordChanges(keys, commands)
 	}
 
 	done, err := a.entries(call.rest, s.opts.batchBytes)
@@ -107,12 +123,13 @@ func (s *Store) applyBatch(g *generation, call *applyCall) error {
 	if done < len(call.rest) {
 		pos = positionAfter(s.Position(), call.rest[:done])
 	}
-	call.rest, call.expected = call.rest[done:], done
-	call.commandSource, call.responseBudget = a.commandSource, a.responseBudget
+	call.advance(done, a)
 
-	tablesChanged, err := a.writeChanges(batch)
-	err = errors.Join(err, a.Err(), a.quotas.write(batch), a.writeAuth(batch),
-		batch.Set([]byte(metaPosition), pos.Encode()))
+	// Recounting keys on disk would add reads that production does not have.
+	if assert.Enabled() && !g.state.UsesDiskIndex() {
+		a.quotas.assertUsage(keys)
+	}
+	tablesChanged, err := a.finishBatch(batch, pos)
 	if err != nil {
 		return s.abort(g, a, err)
 	}
@@ -123,10 +140,47 @@ func (s *Store) applyBatch(g *generation, call *applyCall) error {
 	}
 	g.monitor.stall.wrote(a.WrittenBytes())
 	if err := g.auth.commit(a.auth, a.Commit); err != nil {
-		return err
+		return s.checkApply(g, err)
 	}
 	s.publish(g, a, &reached)
 	return nil
+}
+
+// recordChanges makes keys record its changes for the observer. commands is their expected number.
+func (s *Store) recordChanges(keys *mvcc.Writer, commands int) {
+	keys.Record(commands)
+	if o, ok := s.observer.(PreviousObserver); ok && o.RecordingPrevious() {
+		keys.RecordPrevious()
+	}
+}
+
+// advance prepares the call for its next batch, after a has executed done entries.
+func (c *applyCall) advance(done int, a *applier) {
+	c.rest = c.rest[done:]
+	c.expected = done
+	c.commandSource = a.commandSource
+	c.responseBudget = a.responseBudget
+}
+
+// finishBatch adds the changed tables, quotas, users and roles to the batch, and the position.
+func (a *applier) finishBatch(
+	batch pebbledb.Batch, pos group.Position,
+) (tablesChanged bool, err error) {
+	if err := a.Err(); err != nil {
+		return false, err
+	}
+	tablesChanged, err = a.writeChanges(batch)
+	if err != nil {
+		return false, err
+	}
+	if err := a.quotas.write(batch); err != nil {
+		return false, err
+	}
+	if err := a.writeAuth(batch); err != nil {
+		return false, err
+	}
+	// The position is in the same batch as the changes (invariant R1).
+	return tablesChanged, batch.Set([]byte(metaPosition), pos.Encode())
 }
 
 // estimateBatch returns the number of commands in the entries, and the likely size of their batch.
@@ -139,6 +193,8 @@ func estimateBatch(entries []group.Entry) (commands, sizeBytes int) {
 			wanted += len(c) + recordOverheadBytes
 		}
 	}
+	// Sizes are powers of two, as are those to which Pebble grows a batch. A batch that needs more
+	// than maxRetainedBatchBytes grows on demand.
 	sizeBytes = minBatchBytes
 	for sizeBytes < wanted && sizeBytes < maxRetainedBatchBytes {
 		sizeBytes *= 2
@@ -175,7 +231,8 @@ func positionAfter(pos group.Position, entries []group.Entry) group.Position {
 	maps.Copy(sessions, pos.Sessions) // the old map is shared
 	for i := range entries {
 		e := &entries[i]
-		pos.Index, pos.Term = e.Index, e.Term
+		pos.Index = e.Index
+		pos.Term = e.Term
 		// Without its session, a duplicate of the entry would be applied again after a restart
 		// (invariant R22). An empty, skipped or imported entry has no origin.
 		if e.Origin != (group.Origin{}) {
@@ -190,73 +247,8 @@ func positionAfter(pos group.Position, entries []group.Entry) group.Position {
 // before readers are admitted again.
 func (s *Store) abort(g *generation, a *applier, cause error) error {
 	cause = s.checkApply(g, cause)
-	return errors.Join(cause, a.Abort())
-}
-
-// committedBatch describes the state after a batch.
-type committedBatch struct {
-	pos           group.Position
-	hash          uint64
-	revision      int64
-	recorded      bool // the events were recorded
-	tablesChanged bool
-}
-
-// publish makes the rest of a committed batch visible, and notifies the observers. The keys, the
-// leases and the users are visible already.
-func (s *Store) publish(g *generation, a *applier, b *committedBatch) {
-	tokenChanges := a.auth.TokenChanges()
-	if s.tokens != nil && (len(tokenChanges) > 0 || a.auth.Changed()) {
-		s.tokens.Apply(tokenChanges)
-	}
-	if s.observer != nil {
-		s.observer.Applied(b.revision, a.Events(), b.recorded)
-	}
-	g.quotas.publish()
-	// The checkpoints precede the tables, whose hashReset allows them to be compared. A hash from
-	// before the reset would look like a divergence.
-	if a.hashReset.changed {
-		g.checkpoints.reset()
-	}
-	g.checkpoints.add(a.passed, Checkpoint{b.pos.Index, b.hash}, b.revision)
-	configIndexMoved := a.members.setConfigIndex(b.pos.ConfigIndex)
-	if b.tablesChanged || configIndexMoved {
-		g.published.Store(a.forPublishing())
-		s.announceTables(g, &a.tables)
-	}
-	if b.tablesChanged || a.auth.Changed() {
-		s.upkeep.triggerMetadataCopy()
-	}
-	if len(a.rejected) > 0 {
-		s.rejections.add(a.rejected)
-	}
-
-	// The position is last, so that a reader that has waited for an index finds all of its effects.
-	s.position.Store(new(b.pos))
-
-	chans.Signal(s.upkeep.written)
-	s.stager.dropRecords(b.pos.Index)
-	// A deterministic store has no goroutine that would continue an earlier pruning.
-	if a.compacted || s.opts.Deterministic {
-		s.pruner.trigger(g)
-	}
-	s.indexer.trigger(g)
-}
-
-// announceTables acts on the tables that a batch has changed, once they are published.
-func (s *Store) announceTables(g *generation, t *tables) {
-	if t.version.changed {
-		g.upgradeFormat(s.opts)
-	}
-	if t.level.changed {
-		s.publishLevel(g)
-	}
-	if t.members.changed && s.opts.Members != nil {
-		s.opts.Members(t.members.load())
-	}
-	if t.catalog.changed {
-		s.opts.CatalogChanged()
-	}
+	abortErr := a.Abort()
+	return errors.Join(cause, abortErr)
 }
 
 // measure reports the duration of an Apply call, and logs a warning if the call was slow.

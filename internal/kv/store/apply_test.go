@@ -163,9 +163,9 @@ func (l *memoryLog) Entries(from, to, _ uint64) ([]*raftpb.Entry, error) {
 	return l.entries[from-first : to-first], nil
 }
 
-// TestR1EachBatchStoresItsOwnPosition restarts a store after each batch of one Apply call. The
+// TestEachBatchStoresItsOwnPosition restarts a store after each batch of one Apply call. The
 // reference is the replica's own applier, with one entry at a time.
-func TestR1EachBatchStoresItsOwnPosition(t *testing.T) {
+func TestEachBatchStoresItsOwnPosition(t *testing.T) {
 	log := &memoryLog{after: testPosition}
 	write := commands(t, put("k", "v"))
 	first := group.Origin{Member: 1, Boot: 1, Seq: 1}

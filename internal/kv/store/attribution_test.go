@@ -117,7 +117,8 @@ func BenchmarkAttribution(b *testing.B) {
 				}
 				binary.BigEndian.PutUint64(wire[2:], uint64(i)) // a new key
 				c, _ := command.EncodeAs(req, wire, nil, source)
-				if e.Commands = append(e.Commands, c); len(e.Commands) == 100 {
+				e.Commands = append(e.Commands, c)
+				if len(e.Commands) == 100 {
 					applyEntry(b, s, e)
 					e.Commands = e.Commands[:0]
 				}

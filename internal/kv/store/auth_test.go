@@ -63,9 +63,9 @@ func enableAuth(t testing.TB, s *Store) {
 		asRoot(&pb.InternalRaftRequest{AuthEnable: &pb.AuthEnableRequest{}}))
 }
 
-// TestR26PermissionsAreCheckedAtApply checks that Apply rejects commands whose permissions were
+// TestPermissionsAreCheckedAtApply checks that Apply rejects commands whose permissions were
 // valid only when they were proposed.
-func TestR26PermissionsAreCheckedAtApply(t *testing.T) {
+func TestPermissionsAreCheckedAtApply(t *testing.T) {
 	s := mustCreate(t, testOptions(vfs.NewMem()))
 	defer mustClose(t, s)
 	mustApply(t, s, put("a", "before"))
@@ -103,9 +103,9 @@ func TestR26PermissionsAreCheckedAtApply(t *testing.T) {
 	}
 }
 
-// TestR26AuthStateIsRebuilt checks the auth state after a restart and after a snapshot
+// TestAuthStateIsRebuilt checks the auth state after a restart and after a snapshot
 // installation.
-func TestR26AuthStateIsRebuilt(t *testing.T) {
+func TestAuthStateIsRebuilt(t *testing.T) {
 	fs := vfs.NewMem()
 	s := mustCreate(t, testOptions(fs))
 	enableAuth(t, s)
@@ -174,9 +174,9 @@ func TestTokensAreTheSameEverywhere(t *testing.T) {
 	}
 }
 
-// TestR1AuthIsInTheSameBatch checks that, after a restart, a change to the users is present if and
+// TestAuthIsInTheSameBatch checks that, after a restart, a change to the users is present if and
 // only if the applied index includes it.
-func TestR1AuthIsInTheSameBatch(t *testing.T) {
+func TestAuthIsInTheSameBatch(t *testing.T) {
 	fs := vfs.NewMem()
 	s := mustCreate(t, testOptions(fs))
 	before := s.Auth().Revision()

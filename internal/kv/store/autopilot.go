@@ -18,6 +18,8 @@ const (
 	// MaxActionsPerKind limits the journal. Each kind has its own limit, so that frequent
 	// compactions do not displace the record of a replacement.
 	MaxActionsPerKind = 16
+	// autopilotLevel is the feature level from which members store the state of autopilot.
+	autopilotLevel = 1
 )
 
 // Autopilot is the replicated state of autopilot. It is immutable.
@@ -29,7 +31,8 @@ type Autopilot struct {
 	// Counts is the number of actions of each kind since the cluster was bootstrapped.
 	Counts map[command.ActionKind]uint64 `json:"counts,omitempty"`
 	// Last is the latest replacement, on which the rate limit is based.
-	Last      Replacement        `json:"last,omitzero"`
+	Last Replacement `json:"last,omitzero"`
+	// Locations has at most one element for each member; see Location.
 	Locations []command.Location `json:"locations,omitempty"`
 }
 
@@ -56,6 +59,10 @@ type AutopilotChange struct {
 	Action      command.Action `json:"action"`
 }
 
+func (c *AutopilotChange) isValid() bool {
+	return c.Action.Valid() && len(c.Replacement.Name) <= maxNameBytes
+}
+
 // Sequence returns the number of actions since the cluster was bootstrapped.
 func (p Autopilot) Sequence() uint64 {
 	if len(p.Journal) == 0 {
@@ -77,19 +84,24 @@ func (p Autopilot) Location(id group.MemberID) (command.Location, bool) {
 	return command.Location{}, false
 }
 
-// withAction returns a copy of p with the action added to the journal.
+// withAction returns a copy of p with the action counted and added to the journal. If its kind then
+// exceeds MaxActionsPerKind, the oldest action of that kind is dropped.
 func (p Autopilot) withAction(a command.Action) Autopilot {
+	// Readers share the journal and the counts of p, so both are copied.
 	p.Journal = append(slices.Clone(p.Journal), JournalEntry{p.Sequence() + 1, a})
 	counts := map[command.ActionKind]uint64{}
 	maps.Copy(counts, p.Counts)
+	counts[a.Kind]++
 	p.Counts = counts
-	if counts[a.Kind]++; counts[a.Kind] > MaxActionsPerKind {
-		i := slices.IndexFunc(p.Journal, func(e JournalEntry) bool { return e.Kind == a.Kind })
-		p.Journal = slices.Delete(p.Journal, i, i+1)
+	if counts[a.Kind] > MaxActionsPerKind {
+		hasSameKind := func(e JournalEntry) bool { return e.Kind == a.Kind }
+		oldest := slices.IndexFunc(p.Journal, hasSameKind)
+		p.Journal = slices.Delete(p.Journal, oldest, oldest+1)
 	}
 	return p
 }
 
+// autopilotRow holds the state of autopilot.
 type autopilotRow struct{ cell[Autopilot] }
 
 func (r *autopilotRow) write(b pebbledb.Batch) error {
@@ -111,8 +123,13 @@ func (a *applier) changeAutopilot(req *pb.InternalRaftRequest, c *command.Autopi
 		}
 		a.compacted = true
 	case req.Alarm != nil:
-		if resp, err := a.alarm(req.Alarm, false); err != nil || len(resp.Alarms) == 0 {
+		const replayed = false // etcd has no autopilot
+		resp, err := a.alarm(req.Alarm, replayed)
+		if err != nil {
 			return err
+		}
+		if len(resp.Alarms) == 0 {
+			return nil // the alarm has been cleared already
 		}
 	}
 	state := a.autopilot.load()
@@ -123,9 +140,10 @@ func (a *applier) changeAutopilot(req *pb.InternalRaftRequest, c *command.Autopi
 		state.QuotaBytes = c.QuotaBytes
 	}
 	if c.Location != nil {
-		table := a.members.load()
+		// Dropping the locations of removed members bounds the list.
+		config := a.members.load().Config
 		others := slices.DeleteFunc(slices.Clone(state.Locations), func(l command.Location) bool {
-			return l.Member == c.Location.Member || !table.Config.Contains(l.Member)
+			return l.Member == c.Location.Member || !config.Contains(l.Member)
 		})
 		state.Locations = append(others, *c.Location)
 	}
@@ -133,13 +151,16 @@ func (a *applier) changeAutopilot(req *pb.InternalRaftRequest, c *command.Autopi
 	return nil
 }
 
-// recordReplacement records a configuration change that autopilot proposed. The record and the new
-// member are in one entry, so the rate limit survives a leader change (invariant R44).
+// recordReplacement records a configuration change if autopilot has proposed it. The record and the
+// new member are in one entry, so the rate limit survives a leader change (invariant R44).
 func (a *applier) recordReplacement(c *group.ConfigChange) {
 	// CheckConfig has already rejected a change that cannot be decoded.
 	change, _ := DecodeMemberChange(c.Change.Context)
-	if change.Autopilot == nil || a.level.load() < 1 {
+	if change.Autopilot == nil {
 		return
+	}
+	if a.level.load() < autopilotLevel {
+		return // an older member ignores the field, and all members must store the same state
 	}
 	state := a.autopilot.load().withAction(change.Autopilot.Action)
 	state.Last = change.Autopilot.Replacement
@@ -149,7 +170,7 @@ func (a *applier) recordReplacement(c *group.ConfigChange) {
 // Autopilot returns the state of autopilot. It is at least as new as the result of an earlier call
 // to MemberTable.
 func (r *metadataReader) Autopilot() Autopilot {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	return g.tables().autopilot.load()
 }

@@ -31,7 +31,8 @@ func TestPruningRewritesNoTables(t *testing.T) {
 		random, value := rand.NewChaCha8([32]byte{}), make([]byte, valueBytes)
 		for n := range keys {
 			_, _ = random.Read(value)
-			if mustApply(t, s, put(strconv.Itoa(n), string(value))); n%keysPerTable == 0 {
+			mustApply(t, s, put(strconv.Itoa(n), string(value)))
+			if n%keysPerTable == 0 {
 				rewritten()
 			}
 		}
@@ -70,7 +71,7 @@ type blockingFS struct {
 }
 
 func (fs *blockingFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	if category == compactionCategory {
+	if category == pebbledb.CompactionCategory {
 		<-fs.resume
 	}
 	return fs.FS.Create(name, category)
@@ -92,7 +93,7 @@ func TestMergeOutlivesItsCaller(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
-			err := s.merge(ctx, s.current, key, append(key, 0))
+			err := s.compactFiles(ctx, s.current, key, append(key, 0))
 			if !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("got %v, want a timeout", err)
 			}

@@ -9,14 +9,14 @@ import (
 )
 
 // blockCache is a Pebble block cache that can be resized. Pebble's own size is fixed, so the cache
-// is created at its maximum, and the part that is not wanted is reserved.
+// is created at its maximum, and the part above the current size is reserved.
 type blockCache struct {
 	pebbleCache
-	maxBytes int64
+	maxBytes int64 // immutable
 
 	mu        sync.Mutex
-	sizeBytes int64
-	unreserve func()
+	sizeBytes int64  // at most maxBytes
+	unreserve func() // releases the reservation of maxBytes-sizeBytes
 }
 
 // pebbleCache is a *pebble.Cache. Options must not reach that type; see package pebbledb.
@@ -35,17 +35,25 @@ func (o Options) newBlockCache() *blockCache {
 	return c
 }
 
-// blockCacheStep is the unit in which a block cache is resized.
+// blockCacheStep is the unit in which a block cache is resized, in bytes.
 const blockCacheStep = 256 << 10
 
 func (c *blockCache) resize(sizeBytes int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	sizeBytes = min((sizeBytes+blockCacheStep-1)&^(blockCacheStep-1), c.maxBytes)
-	if sizeBytes != c.sizeBytes {
-		c.unreserve() // first, because both reservations together would empty the cache
-		c.sizeBytes, c.unreserve = sizeBytes, c.Reserve(int(c.maxBytes-sizeBytes))
+	// Rounding avoids a new reservation for each small change. The cache cannot exceed its maximum.
+	sizeBytes = min(roundUp(sizeBytes, blockCacheStep), c.maxBytes)
+	if sizeBytes == c.sizeBytes {
+		return
 	}
+	c.unreserve() // first, because both reservations together would empty the cache
+	c.unreserve = c.Reserve(int(c.maxBytes - sizeBytes))
+	c.sizeBytes = sizeBytes
+}
+
+// roundUp returns the smallest multiple of unit, a power of two, that is at least n.
+func roundUp(n, unit int64) int64 {
+	return (n + unit - 1) &^ (unit - 1)
 }
 
 // caches measures the memory of the current database, and resizes its caches.
@@ -69,9 +77,10 @@ func (c *caches) ResizeCaches(valueBytes, blockBytes int64) {
 // ResizeIndex changes Options.IndexBytes, until a snapshot is installed. It never waits for the
 // disk.
 func (c *caches) ResizeIndex(sizeBytes int64) {
-	g := c.db.generation()
+	g := c.db.acquire()
 	defer c.db.release(g)
-	if g.state.ResizeIndex(sizeBytes) {
+	maySpill := g.state.ResizeIndex(sizeBytes)
+	if maySpill {
 		chans.Signal(c.indexer.due)
 	}
 }
@@ -79,7 +88,7 @@ func (c *caches) ResizeIndex(sizeBytes int64) {
 // ValueCacheMisses returns the number of small values that requests have read from Pebble.
 // It restarts from zero when a snapshot is installed.
 func (c *caches) ValueCacheMisses() uint64 {
-	g := c.db.generation()
+	g := c.db.acquire()
 	defer c.db.release(g)
 	_, misses := g.state.ValueCache()
 	return misses
@@ -95,7 +104,7 @@ func (c *caches) MemoryUse() MemoryUse {
 		return MemoryUse{}
 	}
 	defer c.db.release(g)
-	m := c.db.metrics(g)
+	m := c.db.fetchMetrics(g)
 	values, _ := g.state.ValueCache()
 	return MemoryUse{
 		Index: g.indexBytes(), ValueCache: values, BlockCache: m.blockCacheBytes,
@@ -105,7 +114,7 @@ func (c *caches) MemoryUse() MemoryUse {
 
 // IndexBytes is MemoryUse.Index. Unlike MemoryUse, it never waits for the disk.
 func (c *caches) IndexBytes() int64 {
-	g := c.db.generation()
+	g := c.db.acquire()
 	defer c.db.release(g)
 	return g.indexBytes()
 }

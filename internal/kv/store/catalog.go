@@ -17,6 +17,8 @@ const (
 	metaCatalog = "mcatalog/"
 	// MaxCatalogRecords limits the records of the catalog.
 	MaxCatalogRecords = 1 << 16
+	// catalogVersionBytes is the size of the version that precedes a stored record.
+	catalogVersionBytes = 8
 )
 
 // Errors that reject a command.CatalogChange.
@@ -31,22 +33,26 @@ var (
 type Catalog struct {
 	// Version counts the changes.
 	Version uint64
+	// Records maps the ID of each logical cluster to its record, which the store does not decode.
 	Records map[uint64]string
 }
 
 // Catalog returns the catalog as of this member's applied index.
 func (r *metadataReader) Catalog() Catalog {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	return g.tables().catalog.load()
 }
 
+// changeCatalog sets one record.
 func (a *applier) changeCatalog(c *command.CatalogChange) error {
 	old := a.catalog.load()
+	// The proposer's decision is based on the whole catalog, so any later change invalidates it.
 	if c.IfVersion != old.Version {
 		return ErrCatalogChanged
 	}
-	if _, exists := old.Records[c.ID]; !exists && len(old.Records) >= MaxCatalogRecords {
+	_, exists := old.Records[c.ID]
+	if !exists && len(old.Records) >= MaxCatalogRecords {
 		return ErrCatalogFull
 	}
 	next := Catalog{Version: old.Version + 1, Records: make(map[uint64]string, len(old.Records)+1)}
@@ -76,11 +82,16 @@ func (t *catalogTable) write(b pebbledb.Batch) error {
 	return nil
 }
 
-func (t *catalogTable) forgetChanges() { t.changed, t.unwritten = false, nil }
+func (t *catalogTable) forgetChanges() {
+	t.changed = false
+	t.unwritten = nil
+}
 
+// catalogRecord returns the Pebble key and value of a record; see metaCatalog.
 func catalogRecord(id, version uint64, record []byte) (key, value []byte) {
-	return binary.BigEndian.AppendUint64([]byte(metaCatalog), id),
-		append(binary.BigEndian.AppendUint64(nil, version), record...)
+	key = binary.BigEndian.AppendUint64([]byte(metaCatalog), id)
+	value = binary.BigEndian.AppendUint64(nil, version)
+	return key, append(value, record...)
 }
 
 // ImportCatalog adds records to the catalog of a database that is being restored. They are visible
@@ -94,8 +105,10 @@ func (s *Store) ImportCatalog(records map[uint64]string) error {
 	batch := g.db.NewBatch()
 	defer batch.Close()
 	w := g.state.Begin(batch)
+	version := g.tables().catalog.load().Version + 1
+	// Every restored member must compute the same rolling hash, so the order is fixed.
 	for _, id := range slices.Sorted(maps.Keys(records)) {
-		key, value := catalogRecord(id, g.tables().catalog.load().Version+1, []byte(records[id]))
+		key, value := catalogRecord(id, version, []byte(records[id]))
 		w.Roll(key, value)
 		if err := batch.Set(key, value); err != nil {
 			return errors.Join(err, w.Abort())
@@ -105,22 +118,21 @@ func (s *Store) ImportCatalog(records map[uint64]string) error {
 }
 
 func (t *catalogTable) read(db pebbledb.Reader) error {
-	iter, err := db.NewIter(pebbledb.Bounds{
-		Lower: []byte(metaCatalog),
-		Upper: []byte(metaCatalog[:len(metaCatalog)-1] + "0"), // '0' follows '/' in ASCII
-	})
+	iter, err := db.NewIter(withPrefix(metaCatalog))
 	if err != nil {
 		return fmt.Errorf("failed to read the catalog: %w", err)
 	}
 	c := Catalog{Records: make(map[uint64]string)}
 	for iter.First(); iter.Valid(); iter.Next() {
-		id, value := iter.Key()[len(metaCatalog):], iter.Value()
-		if len(id) != 8 || len(value) <= 8 {
-			return errors.Join(fmt.Errorf("%w: catalog record %x", ErrDamaged, id),
-				iter.Close())
+		id := iter.Key()[len(metaCatalog):]
+		value := iter.Value()
+		if len(id) != idBytes || len(value) <= catalogVersionBytes {
+			invalid := fmt.Errorf("%w: catalog record %x", ErrDamaged, id)
+			return errors.Join(invalid, iter.Close())
 		}
+		// Records are never removed, so the one that was set last has the catalog's version.
 		c.Version = max(c.Version, binary.BigEndian.Uint64(value))
-		c.Records[binary.BigEndian.Uint64(id)] = string(value[8:])
+		c.Records[binary.BigEndian.Uint64(id)] = string(value[catalogVersionBytes:])
 	}
 	if err := iter.Close(); err != nil {
 		return fmt.Errorf("failed to read the catalog: %w", err)

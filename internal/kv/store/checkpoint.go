@@ -15,7 +15,8 @@ type Checkpoint struct {
 }
 
 const (
-	// checkpointEvery is the interval between checkpoints, in entries.
+	// checkpointEvery is the interval between checkpoints, in entries. Members divide the entries
+	// into different batches, so only fixed indexes give them checkpoints in common.
 	checkpointEvery = 64
 	// maxCheckpoints is the number of checkpoints retained. They are not persisted, so a member
 	// that has just started has only one.
@@ -25,8 +26,8 @@ const (
 // checkpoints holds the most recent checkpoints and the current hash.
 type checkpoints struct {
 	mu   sync.Mutex
-	list []Checkpoint // sorted by index
-	now  Checkpoint
+	list []Checkpoint // sorted by index; at most maxCheckpoints
+	now  Checkpoint   // at the applied index
 	// revision is the store revision at now.Index.
 	revision int64
 }
@@ -36,10 +37,12 @@ func (c *checkpoints) add(passed []Checkpoint, now Checkpoint, revision int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.list = append(c.list, passed...)
-	if over := len(c.list) - maxCheckpoints; over > 0 {
-		c.list = slices.Delete(c.list, 0, over)
+	excess := len(c.list) - maxCheckpoints
+	if excess > 0 {
+		c.list = slices.Delete(c.list, 0, excess)
 	}
-	c.now, c.revision = now, revision
+	c.now = now
+	c.revision = revision
 }
 
 // reset discards the retained checkpoints. It is called when the rolling hash is reset.
@@ -51,7 +54,7 @@ func (c *checkpoints) reset() {
 
 // Applied returns the applied index and the revision at that index.
 func (r *metadataReader) Applied() (group.Index, int64) {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	g.checkpoints.mu.Lock()
 	defer g.checkpoints.mu.Unlock()
@@ -61,7 +64,7 @@ func (r *metadataReader) Applied() (group.Index, int64) {
 // Checkpoints returns the retained checkpoints, sorted by index. The last one is at the applied
 // index. It returns nil while AwaitsHashReset is true.
 func (r *metadataReader) Checkpoints() []Checkpoint {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	if g.tables().hashReset.load() {
 		return nil
@@ -69,7 +72,8 @@ func (r *metadataReader) Checkpoints() []Checkpoint {
 	g.checkpoints.mu.Lock()
 	defer g.checkpoints.mu.Unlock()
 	out := slices.Clone(g.checkpoints.list)
-	if len(out) == 0 || out[len(out)-1].Index < g.checkpoints.now.Index {
+	endsAtAppliedIndex := len(out) > 0 && out[len(out)-1].Index >= g.checkpoints.now.Index
+	if !endsAtAppliedIndex {
 		out = append(out, g.checkpoints.now)
 	}
 	return out

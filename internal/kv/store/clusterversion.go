@@ -13,7 +13,7 @@ import (
 )
 
 // Version is an etcd API version, supported either by one member or by all members of a cluster.
-// The zero value means unknown.
+// The zero value means unknown. For the patch number of a cluster version, see etcdrelease.go.
 type Version struct{ Major, Minor, Patch uint32 }
 
 // ErrVersionDecrease is returned for a request to set a cluster version below the current one.
@@ -22,6 +22,9 @@ var ErrVersionDecrease = errors.New("cluster version cannot be decreased")
 // metaClusterVersion is the key of the cluster version, which is stored as text. The key is absent
 // until the version is decided.
 const metaClusterVersion = "mclusterversion"
+
+// maxVersionBytes is the maximum length of a version string.
+const maxVersionBytes = 64
 
 // ParseVersion parses MAJOR.MINOR.PATCH. It accepts only the canonical form, so that each version
 // has exactly one representation.
@@ -33,7 +36,8 @@ func ParseVersion(text string) (Version, error) {
 	}
 	for i, p := range parts {
 		number, err := strconv.ParseUint(p, 10, 32)
-		if err != nil || strconv.FormatUint(number, 10) != p {
+		isCanonical := err == nil && strconv.FormatUint(number, 10) == p // no leading zeros
+		if !isCanonical {
 			return Version{}, fmt.Errorf("invalid version %q: expected MAJOR.MINOR.PATCH", text)
 		}
 		n[i] = uint32(number)
@@ -49,8 +53,8 @@ func (v Version) Compare(o Version) int {
 		cmp.Compare(v.Patch, o.Patch))
 }
 
-// MajorMinor returns v with a patch number of 0. As in etcd, the cluster version has no patch
-// level.
+// MajorMinor returns v with a patch number of 0, which is the form in which etcd reports a cluster
+// version.
 func (v Version) MajorMinor() Version { return Version{Major: v.Major, Minor: v.Minor} }
 
 // clusterVersionRow holds the cluster version.
@@ -63,10 +67,11 @@ func (r *clusterVersionRow) raise(req *membershippb.ClusterVersionSetRequest, re
 	if err != nil || v == (Version{}) {
 		return ErrInvalidRequest
 	}
-	switch order := v.Compare(r.load()); {
-	case order < 0 && !replayed:
+	current := r.load()
+	if v.Compare(current) < 0 && !replayed {
 		return ErrVersionDecrease
-	case order != 0:
+	}
+	if v != current {
 		r.set(v)
 	}
 	return nil
@@ -77,15 +82,11 @@ func (r *clusterVersionRow) write(b pebbledb.Batch) error {
 }
 
 func (r *clusterVersionRow) read(db pebbledb.Reader) error {
-	text, closer, err := db.Get([]byte(metaClusterVersion))
-	if errors.Is(err, pebbledb.ErrNotFound) {
-		r.value = new(Version)
-		return nil
+	r.value = new(Version)
+	text, found, err := readRecord(db, metaClusterVersion, "cluster version")
+	if err != nil || !found {
+		return err
 	}
-	if err != nil {
-		return fmt.Errorf("failed to read the cluster version: %w", err)
-	}
-	defer closer.Close()
 	v, err := ParseVersion(string(text))
 	if err != nil || v == (Version{}) {
 		return fmt.Errorf("%w: invalid cluster version %q", ErrDamaged, text)
@@ -96,7 +97,7 @@ func (r *clusterVersionRow) read(db pebbledb.Reader) error {
 
 // ClusterVersion returns the version that all members support, and whether it has been decided.
 func (r *metadataReader) ClusterVersion() (Version, bool) {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	v := g.tables().version.load()
 	return v, v != Version{}

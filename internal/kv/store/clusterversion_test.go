@@ -16,10 +16,10 @@ func setVersion(t *testing.T, s *Store, text string) error {
 	}).Err
 }
 
-// TestR10ClusterVersionIsDecidedFromTheState checks that the cluster version only increases, that
+// TestClusterVersionIsDecidedFromTheState checks that the cluster version only increases, that
 // an invalid version changes nothing, and that the version survives a restart and a snapshot
 // transfer.
-func TestR10ClusterVersionIsDecidedFromTheState(t *testing.T) {
+func TestClusterVersionIsDecidedFromTheState(t *testing.T) {
 	opts := testOptions(vfs.NewMem())
 	s := mustCreate(t, opts)
 	if v, decided := s.ClusterVersion(); decided {

@@ -18,10 +18,10 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// TestR1StateIsAPrefixAfterACrash simulates power loss at many points of a workload whose batches
+// TestStateIsAPrefixAfterACrash simulates power loss at many points of a workload whose batches
 // range from small to larger than a memtable. The recovered store, including the member table, must
 // reflect exactly the entries up to its applied index.
-func TestR1StateIsAPrefixAfterACrash(t *testing.T) {
+func TestStateIsAPrefixAfterACrash(t *testing.T) {
 	for seed := range min(scale(4), testrun.Size[uint64](2, 4)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 1))
@@ -109,10 +109,10 @@ func newCutter(t *testing.T, halves int) *powercut.Cutter {
 	return c
 }
 
-// TestR1CrashAtEachOperation simulates power loss before each file operation of a workload, and
+// TestCrashAtEachOperation simulates power loss before each file operation of a workload, and
 // sometimes again before each operation of the recovery. The recovered store must reflect exactly
 // the entries up to its applied index.
-func TestR1CrashAtEachOperation(t *testing.T) {
+func TestCrashAtEachOperation(t *testing.T) {
 	want := make(map[group.Index]string)
 	var durable group.Index
 	script := func(s *Store, after func()) {
@@ -148,7 +148,8 @@ func TestR1CrashAtEachOperation(t *testing.T) {
 	opts := testOptions(c.FS())
 	opts.SummaryBytes, opts.IndexBytes = 64<<10, 2000
 	s := mustCreate(t, opts)
-	twice := c.SetTwice(32, verify)
+	// The interval shrinks with the workload, whose short form has fewer than 32 operations.
+	twice := c.SetTwice(int(scale(32)), verify)
 	script(s, func() {
 		now := s.DurableIndex()
 		c.Between(func() { durable = now })
@@ -158,9 +159,9 @@ func TestR1CrashAtEachOperation(t *testing.T) {
 	}
 }
 
-// TestR4CrashAfterAStart covers power loss just after Open, when Pebble creates a new manifest and
+// TestCrashAfterAStart covers power loss just after Open, when Pebble creates a new manifest and
 // a marker file that names it. Either of the two new directory entries can be lost.
-func TestR4CrashAfterAStart(t *testing.T) {
+func TestCrashAfterAStart(t *testing.T) {
 	c := newCutter(t, testrun.Size(6, 16))
 	mustClose(t, mustCreate(t, testOptions(c.Mem)))
 	c.Set(func(fs *vfs.MemFS, name string) {
@@ -218,10 +219,10 @@ func TestCrashInCreate(t *testing.T) {
 	}
 }
 
-// TestR5CrashInStageAndInstall simulates power loss before each file operation while a snapshot is
+// TestCrashInStageAndInstall simulates power loss before each file operation while a snapshot is
 // staged and installed, and sometimes again during the recovery. The recovered store must be either
 // the old or the new one, and a staged snapshot must still be installable.
-func TestR5CrashInStageAndInstall(t *testing.T) {
+func TestCrashInStageAndInstall(t *testing.T) {
 	source := mustCreate(t, testOptions(vfs.NewMem()))
 	defer mustClose(t, source)
 	mustApply(t, source, put("a", "1"), put("b", "\x00"), del("a"), put("new", "state"), compact(3))
@@ -262,7 +263,7 @@ func TestR5CrashInStageAndInstall(t *testing.T) {
 		}
 		names, _ := fs.List(opts.Dir)
 		if kept := strings.Count(strings.Join(names, " "), dbPrefix); kept > 2 ||
-			installed && kept > 1 {
+			(installed && kept > 1) {
 			t.Fatalf("%s: leftovers in %q", name, names)
 		}
 		mustClose(t, r)
@@ -309,7 +310,8 @@ func TestStageAndInstallAfterErrors(t *testing.T) {
 			defer mu.Unlock()
 			if armed && op.Kind.ReadOrWrite() == errorfs.OpIsWrite &&
 				!strings.Contains(op.Path, dbPrefix) {
-				if count++; count == n {
+				count++
+				if count == n {
 					return errorfs.ErrInjected
 				}
 			}

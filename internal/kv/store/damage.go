@@ -26,29 +26,36 @@ import (
 type Damage struct {
 	// Err is nil if there is none. Otherwise it wraps ErrDamaged.
 	Err error
-	// Encountered is set if any other read than that of a scrub has failed.
+	// Encountered is set if a read outside a scrub has failed.
 	Encountered bool
 }
 
-// damage holds the corruption that each kind of access has found in a database.
+// damage holds the corruption that each kind of access has found in a database. A nil field means
+// that there is none. It is safe for concurrent use.
 type damage struct {
+	// scrubbed is the result of the last scrub, and read the first corruption that a read has met.
+	// Recheck clears each of them once its own error has passed.
 	scrubbed, read atomic.Pointer[error]
-	// halted ends the background work, and failure all work.
+	// halted ends the background work, and failure all work. Neither is ever cleared, because the
+	// key index no longer matches the records. Only a new generation ends them.
 	halted, failure atomic.Pointer[error]
-	// transient is set while Recheck replaces the database with a copy of itself.
+	// transient is set while Recheck replaces the database with a copy of itself. The old one is
+	// then deleted instead of being kept as corrupt.
 	transient atomic.Bool
 }
 
-// Damage returns the known corruption. It does not block.
+// Damage returns the known corruption. It does not wait for the disk.
 func (d *database) Damage() Damage {
-	g := d.generation()
+	g := d.acquire()
 	defer d.release(g)
 	return g.damage.load()
 }
 
 func (d *damage) load() Damage {
-	if err := cmp.Or(d.read.Load(), d.halted.Load()); err != nil && isDamage(*err) {
-		return Damage{*err, true}
+	// Background work also halts on errors other than corruption, which go to Options.Fatal.
+	encountered := cmp.Or(d.read.Load(), d.halted.Load())
+	if encountered != nil && isDamage(*encountered) {
+		return Damage{Err: *encountered, Encountered: true}
 	}
 	if err := d.scrubbed.Load(); err != nil {
 		return Damage{Err: *err}
@@ -57,7 +64,12 @@ func (d *damage) load() Damage {
 }
 
 // Failure implements core.Repairable. The error wraps ErrDamaged.
-func (d *database) Failure() error { return d.damage.Load().failed() }
+func (d *database) Failure() error {
+	if err := d.damage.Load().failed(); d.tolerates(err) {
+		return err
+	}
+	return nil // no repair helps after any other failure, which stops the member
+}
 
 func (d *damage) failed() error {
 	if err := d.failure.Load(); err != nil {
@@ -72,6 +84,12 @@ func isDamage(err error) bool {
 		pebble.IsCorruptionError(err))
 }
 
+// isSystemCallError reports whether err wraps an error of the operating system, as opposed to one
+// about the content of a file. Both syscall.Errno and fs.PathError have the method.
+func isSystemCallError(err error) bool {
+	return errors.As(err, new(interface{ Timeout() bool }))
+}
+
 // asDamage returns an error that wraps both ErrDamaged and err.
 func asDamage(err error) error {
 	if errors.Is(err, ErrDamaged) {
@@ -80,7 +98,8 @@ func asDamage(err error) error {
 	return fmt.Errorf("%w: %w", ErrDamaged, oneLine{err})
 }
 
-// checkRead returns the result of a read of g. Corruption is recorded, and wraps ErrDamaged.
+// checkRead records err if it is corruption, and returns the error that the read of g must report.
+// For corruption, that error wraps ErrDamaged.
 func (d *database) checkRead(g *generation, err error) error {
 	switch {
 	case err == nil:
@@ -89,7 +108,8 @@ func (d *database) checkRead(g *generation, err error) error {
 		return err
 	}
 	damaged := asDamage(err)
-	if g.damage.read.CompareAndSwap(nil, &damaged) && d.opts.OnDamage != nil {
+	isFirst := g.damage.read.CompareAndSwap(nil, &damaged)
+	if isFirst && d.opts.OnDamage != nil {
 		d.opts.OnDamage()
 	}
 	return damaged
@@ -106,18 +126,34 @@ func (d *database) tolerates(err error) bool { return d.opts.OnDamage != nil && 
 
 // checkApply is like checkRead, for an error after which the index of g cannot be used.
 func (d *database) checkApply(g *generation, err error) error {
-	if err = d.checkRead(g, err); d.tolerates(err) {
+	err = d.checkRead(g, err)
+	// Reads must fail even if the error stops the member, which serves requests until it exits.
+	g.damage.failure.CompareAndSwap(nil, &err)
+	if d.tolerates(err) {
 		g.damage.halted.CompareAndSwap(nil, &err)
-		g.damage.failure.CompareAndSwap(nil, &err)
 		d.opts.OnDamage()
 	}
 	return err
 }
 
-// backgroundFailed handles an error of pruning or of writing summaries, and ends both for g.
+// backgroundFailed handles an error of pruning, or of writing summaries or the disk index. It ends
+// all of that work for g.
 func (d *database) backgroundFailed(g *generation, err error) {
 	err = d.checkRead(g, err)
-	if g.damage.halted.CompareAndSwap(nil, &err); !d.tolerates(err) {
+	g.damage.halted.CompareAndSwap(nil, &err)
+	if !d.tolerates(err) {
 		d.opts.Fatal(err)
 	}
+}
+
+// fileError is the corruption of one file.
+type fileError struct {
+	error
+	path string
+}
+
+func (e *fileError) Unwrap() error { return e.error }
+
+func corruptFile(path string, cause error) error {
+	return &fileError{fmt.Errorf("%w: file %s: %w", ErrDamaged, path, oneLine{cause}), path}
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -201,7 +202,7 @@ func TestSnapshotOfDeletedFiles(t *testing.T) {
 }
 
 // salvage returns the losses, and the beginnings of the salvaged values.
-func salvage(t *testing.T, fs vfs.FS) (*Salvaged, string) {
+func salvage(t *testing.T, fs vfs.FS) (*SalvageResult, string) {
 	t.Helper()
 	opts := Options{FS: fs, Dir: "salvaged", Deterministic: true}
 	found, err := Salvage(t.Context(), testDir, opts, nil)
@@ -261,7 +262,7 @@ func TestSalvageOfAMissingTable(t *testing.T) {
 		t.Fatal(err)
 	}
 	if found, values := salvage(t, fs); values != "later" || !slices.Contains(found.Files, path) ||
-		len(found.Lost) == 0 && found.Uncertain == 0 {
+		(len(found.Lost) == 0 && found.Uncertain == 0) {
 		t.Errorf("salvaged %s with %+v", values, found)
 	}
 }
@@ -334,7 +335,8 @@ func TestQuietStoreIsFlushed(t *testing.T) {
 		defer mustClose(t, s)
 		s.running.Go(s.upkeep.run)
 		mustApply(t, s, put("key", "value"))
-		if time.Sleep(2 * quietTime); s.DurableIndex() != s.Position().Index {
+		time.Sleep(2 * quietTime)
+		if s.DurableIndex() != s.Position().Index {
 			t.Error("the write is only in the Raft log")
 		}
 		for range 200 {
@@ -345,4 +347,74 @@ func TestQuietStoreIsFlushed(t *testing.T) {
 			t.Errorf("a trickle of writes has caused %d flushes", n)
 		}
 	})
+}
+
+// failOn makes each operation fail whose path has the given suffix.
+func failOn(fs *disk.FS, suffix string, err error) {
+	fs.SetHook(func(op disk.Op) error {
+		if strings.HasSuffix(op.Path, suffix) {
+			return err
+		}
+		return nil
+	})
+}
+
+// TestUnreadableFileIsNeitherCorruptNorAbsent covers errors that prove nothing about a file.
+func TestUnreadableFileIsNeitherCorruptNorAbsent(t *testing.T) {
+	fs := disk.New(disk.Options{})
+	opts := tolerantOptions(fs)
+	s := withVersions(t, opts, summaryLevel)
+	if err := s.CopyMetadata(); err != nil {
+		t.Fatal(err)
+	}
+	mustClose(t, s)
+	expect := func(operation string, err, want error) {
+		t.Helper()
+		if !errors.Is(err, want) || errors.Is(err, ErrDamaged) {
+			t.Errorf("%s returned %v, expected %v", operation, err, want)
+		}
+	}
+
+	failOn(fs, currentFile, syscall.EMFILE)
+	_, err := ReadAuthCopy(opts)
+	expect("ReadAuthCopy", err, syscall.EMFILE)
+
+	fs.SetHook(nil)
+	current, err := opts.withDefaults().verifyClosed(dbName(1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	failOn(fs, current.path, syscall.EMFILE)
+	_, err = InspectCorrupt(opts)
+	expect("InspectCorrupt", err, syscall.EMFILE)
+
+	fs.SetHook(nil)
+	const tornRecord = "torn"
+	writeFile(t, fs, current.path, append(readFile(t, fs, current.path), tornRecord...))
+	opts.LogTruncated = func() group.Index { return 1000 } // only a staged snapshot can cover it
+	for _, file := range []string{currentFile, stagedFile} {
+		failOn(fs, file, syscall.EMFILE)
+		err = opts.withDefaults().checkLastRecord(dbName(1))
+		expect("checkLastRecord without "+file, err, syscall.EMFILE)
+	}
+
+	fs.SetHook(nil)
+	if err := fs.Remove(opts.join(currentFile)); err != nil {
+		t.Fatal(err)
+	}
+	failOn(fs, testDir, syscall.EACCES)
+	_, err = ReadPosition(opts)
+	expect("ReadPosition", err, syscall.EACCES)
+}
+
+func TestMissingMemberTableIsCorruption(t *testing.T) {
+	s := mustCreate(t, testOptions(vfs.NewMem()))
+	defer mustClose(t, s)
+	key := []byte(metaMembers)
+	if err := s.current.db.DeleteRange(key, keyAfter(key)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := readMembers(s.current.db.Reader); !errors.Is(err, ErrDamaged) {
+		t.Errorf("readMembers returned %v", err)
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"log/slog"
+	"os"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -111,7 +112,8 @@ func TestInterruptedSyncs(t *testing.T) {
 	calls := 0
 	interrupt := errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileSyncData {
-			if calls++; calls%2 == 1 {
+			calls++
+			if calls%2 == 1 {
 				return syscall.EINTR
 			}
 		}
@@ -131,7 +133,7 @@ func TestInterruptedSyncs(t *testing.T) {
 // formatOf returns the Pebble format on disk, which is what an older binary would find.
 func formatOf(t *testing.T, s *Store) pebble.FormatMajorVersion {
 	t.Helper()
-	g := s.generation()
+	g := s.acquire()
 	defer s.release(g)
 	desc, err := pebble.Peek(s.opts.join(g.name), s.opts.FS)
 	if err != nil || desc.FormatMajorVersion != pebbledb.Unwrap(g.db).FormatMajorVersion() {
@@ -236,5 +238,23 @@ func TestNewerDatabase(t *testing.T) {
 	if !errors.Is(err, ErrNewerFormat) ||
 		!strings.Contains(err.Error(), "run the newer Kvorum version") {
 		t.Errorf("got %v", err)
+	}
+
+	// A lack of file descriptors must not make the database look corrupt, which starts a repair.
+	for failing := 1; failing < 10; failing++ {
+		listings, limited := 0, opts
+		limited.FS = errorfs.Wrap(opts.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind != errorfs.OpList || op.Path != dir {
+				return nil
+			}
+			listings++
+			if listings < failing {
+				return nil
+			}
+			return &os.PathError{Op: "open", Path: dir, Err: syscall.EMFILE}
+		}))
+		if _, err := Open(limited); err == nil || errors.Is(err, ErrDamaged) {
+			t.Errorf("with errors from listing %d on: %v", failing, err)
+		}
 	}
 }

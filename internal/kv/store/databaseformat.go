@@ -36,11 +36,12 @@ func (o Options) formatAt(v Version) uint64 {
 func (g *generation) upgradeFormat(o Options) {
 	db := pebbledb.Unwrap(g.db)
 	want := pebble.FormatMajorVersion(o.formatAt(g.tables().version.load()))
-	if have := db.FormatMajorVersion(); have < want {
-		if err := db.RatchetFormatMajorVersion(want); err != nil {
-			o.Logger.Warn("failed to upgrade the database format; continuing with the current "+
-				"format", "directory", o.Dir,
-				"from", uint64(have), "to", uint64(want), "error", oneLine{err})
-		}
+	have := db.FormatMajorVersion()
+	if have >= want {
+		return
+	}
+	if err := db.RatchetFormatMajorVersion(want); err != nil {
+		o.Logger.Warn("failed to upgrade the database format; continuing with the current format",
+			"directory", o.Dir, "from", uint64(have), "to", uint64(want), "error", oneLine{err})
 	}
 }

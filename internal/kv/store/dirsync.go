@@ -17,9 +17,11 @@ type dirSyncGuard struct {
 	open, flushing atomic.Bool
 }
 
-// watchFlushes adds the guard to a listener that has FlushBegin and FlushEnd.
+// watchFlushes wraps FlushBegin and FlushEnd of l, which must be set, so that they update
+// g.flushing. It returns l.
 func (g *dirSyncGuard) watchFlushes(l *pebble.EventListener) *pebble.EventListener {
-	flushBegin, flushEnd := l.FlushBegin, l.FlushEnd
+	flushBegin := l.FlushBegin
+	flushEnd := l.FlushEnd
 	l.FlushBegin = func(info pebble.FlushInfo) {
 		g.flushing.Store(true)
 		flushBegin(info)
@@ -43,6 +45,7 @@ func (g *dirSyncGuard) OpenDir(name string) (vfs.File, error) {
 	return guardedDir{dir, g}, nil
 }
 
+// guardedDir is a directory that a dirSyncGuard has opened.
 type guardedDir struct {
 	vfs.File
 	guard *dirSyncGuard
@@ -51,7 +54,8 @@ type guardedDir struct {
 // Sync implements vfs.File.
 func (d guardedDir) Sync() error {
 	err := d.File.Sync()
-	if err != nil && (d.guard.open.Load() || d.guard.flushing.Load()) {
+	mayBeInBackground := d.guard.open.Load() || d.guard.flushing.Load()
+	if err != nil && mayBeInBackground {
 		d.guard.logger.Fatalf("failed to sync the directory: %v", err)
 	}
 	return err

@@ -46,7 +46,8 @@ func TestSnapshotsOmitTheDiskIndex(t *testing.T) {
 	for chunk := []byte{}; err == nil && chunk != nil; {
 		if chunk, err = r.next(); err == nil {
 			err = r.each(chunk, func(key, value []byte) error {
-				if w.record(key, value); mvcc.IsDiskIndex(key) {
+				w.record(key, value)
+				if mvcc.IsDiskIndex(key) {
 					return fmt.Errorf("the snapshot has record %q", key)
 				}
 				return nil
@@ -106,7 +107,7 @@ func TestStageBuildsTheDiskIndex(t *testing.T) {
 	if err := to.Stage(pos, bytes.NewReader(stream)); err != nil {
 		t.Fatal(err)
 	}
-	db, err := to.opts.openPebble(to.staged.Load().name, true, to.opts.newDiskMonitor())
+	db, err := to.opts.openPebble(to.staged.Load().name, openExisting, to.opts.newDiskMonitor())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -188,5 +189,23 @@ func TestLeasedKeysCountAsMemory(t *testing.T) {
 	mustApply(t, s, revoke(1))
 	if left := s.current.leases.AttachedBytes(); attached < keys*keyBytes || left != 0 {
 		t.Errorf("%d bytes with the lease, and %d after its revocation", attached, left)
+	}
+}
+
+func TestFailedReadOfTheDiskIndexIsNotIgnored(t *testing.T) {
+	s := storeWithDiskIndex(t, tolerantOptions(vfs.NewMem()))
+	defer mustClose(t, s)
+	for i := range 600 { // moves history to the disk index
+		mustApply(t, s, put(fmt.Sprint("key", i%300), "overwritten"))
+	}
+	if err := s.current.db.DeleteRange(mvcc.DiskIndexRecords()); err != nil {
+		t.Fatal(err)
+	}
+	deletion := &pb.DeleteRangeRequest{Key: []byte("key1"), RangeEnd: []byte("key2")}
+	if !s.isLong(s.current, []group.Entry{{Commands: commands(t, deletion)}}) {
+		t.Error("a deletion of an unknown number of keys counts as short")
+	}
+	if _, err := s.RevisionKeeping(0); !errors.Is(err, ErrDamaged) || s.Damage().Err == nil {
+		t.Errorf("RevisionKeeping returned %v, and recorded %v", err, s.Damage().Err)
 	}
 }

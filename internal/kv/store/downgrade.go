@@ -8,20 +8,19 @@ import (
 
 // Downgrade is the replicated status of a cluster downgrade.
 type Downgrade struct {
-	Enabled bool   `json:"enabled"`
-	Target  string `json:"target,omitempty"`
+	Enabled bool `json:"enabled"`
+	// Target is the version to which the cluster is downgraded. It is empty unless Enabled is set.
+	Target string `json:"target,omitempty"`
 }
 
 // metaDowngrade is the key of the JSON-encoded Downgrade. The key is absent until it is first
 // written.
 const metaDowngrade = "mdowngrade"
 
-// maxVersionBytes is the maximum length of a version string.
-const maxVersionBytes = 64
-
 // downgradeRow holds the downgrade status.
 type downgradeRow struct{ cell[Downgrade] }
 
+// change executes a request to enable or cancel a downgrade.
 func (r *downgradeRow) change(req *membershippb.DowngradeInfoSetRequest) error {
 	if len(req.Ver) > maxVersionBytes {
 		return ErrInvalidRequest
@@ -45,7 +44,7 @@ func (r *downgradeRow) read(db pebbledb.Reader) error {
 
 // Downgrade returns the downgrade status of the cluster.
 func (r *metadataReader) Downgrade() Downgrade {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	return g.tables().downgrade.load()
 }

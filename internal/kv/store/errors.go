@@ -2,14 +2,16 @@ package store
 
 import (
 	"errors"
+	"strings"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 )
 
-// Errors for rejected commands. They are returned in a Result, or by package command before the
-// request is proposed. Each comment names the equivalent in etcd's api/v3/v3rpc/rpctypes.
+// Errors for rejected requests. They are returned in a Result, by a read, by a check of the
+// membership, or by package command before the request is proposed. Each comment names the
+// equivalent in etcd's api/v3/v3rpc/rpctypes.
 var (
 	// ErrGRPCEmptyKey
 	ErrEmptyKey = command.ErrEmptyKey
@@ -58,11 +60,15 @@ var (
 	// No equivalent: etcd does not limit the nesting depth
 	ErrTooDeep = command.ErrTooDeep
 	// ErrGRPCTooManyOps
-	ErrTooManyOps     = command.ErrTooManyOps
-	ErrUnknownCommand = errors.New("command is not supported by this version") // no equivalent
-	ErrInvalidRequest = command.ErrInvalidRequest                              // no equivalent
-	ErrCompacted      = mvcc.ErrCompacted                                      // ErrGRPCCompacted
-	ErrFutureRev      = mvcc.ErrFutureRev                                      // ErrGRPCFutureRev
+	ErrTooManyOps = command.ErrTooManyOps
+	// No equivalent: a newer release has proposed the command
+	ErrUnknownCommand = errors.New("command is not supported by this version")
+	// No equivalent: the request is malformed or exceeds a size limit
+	ErrInvalidRequest = command.ErrInvalidRequest
+	// ErrGRPCCompacted
+	ErrCompacted = mvcc.ErrCompacted
+	// ErrGRPCFutureRev
+	ErrFutureRev = mvcc.ErrFutureRev
 )
 
 // ErrClosed is returned by reads after Close.
@@ -76,3 +82,9 @@ var (
 	// ErrDamaged means that the database is corrupt on disk, or cannot be read.
 	ErrDamaged = errors.New("database is corrupt")
 )
+
+// oneLine wraps a Pebble error and collapses its message to a single line.
+type oneLine struct{ error }
+
+func (e oneLine) Error() string { return strings.Join(strings.Fields(e.error.Error()), " ") }
+func (e oneLine) Unwrap() error { return e.error }

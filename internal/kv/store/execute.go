@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -20,7 +21,7 @@ import (
 // group.Entry.Results.
 type Result struct {
 	// Response is the response to the command, with only the revision set in its header. It is nil
-	// if Err is set.
+	// if Err or Omitted is set, or if the command has no response.
 	Response proto.Message
 	// Err is the reason why the command was rejected. A rejected command changes nothing.
 	Err error
@@ -37,6 +38,7 @@ type fatalError struct{ error }
 
 func (e fatalError) Unwrap() error { return e.error }
 
+// fatal marks err as a fatalError, so that it is not taken for a rejection. It passes nil through.
 func fatal(err error) error {
 	if err == nil {
 		return nil
@@ -61,9 +63,9 @@ type applier struct {
 	responseBudget
 
 	// The effects of the batch, apart from its writes.
-	passed    []Checkpoint
-	rejected  []Rejections
-	compacted bool // a compaction was applied, so pruning is needed
+	passed    []Checkpoint // in ascending order
+	rejected  []Rejections // in ascending order
+	compacted bool         // a compaction was applied, so pruning is needed
 
 	// The current entry.
 	index uint64
@@ -75,7 +77,7 @@ type applier struct {
 // commandState is the part of an applier that each command starts afresh.
 type commandState struct {
 	caller auth.Identity // the sender, if authentication is enabled
-	block  command.Block
+	block  command.Block // the compressed part of the command, which a put may store as it is
 	// tookFailureBranch is set for a transaction whose outermost compare failed.
 	tookFailureBranch bool
 	omitted           bool     // the response exceeds the budget
@@ -111,7 +113,8 @@ func (s *commandSource) next(data []byte) (*command.Command, error) {
 
 // entry executes the commands of one entry. After an error, the store must not be used.
 func (a *applier) entry(e *group.Entry) error {
-	a.index, a.term = uint64(e.Index), e.Term
+	a.index = uint64(e.Index)
+	a.term = e.Term
 	// Only the proposer of an entry has callers that wait for responses.
 	needResponse := e.Local
 	var results []Result
@@ -122,21 +125,12 @@ func (a *applier) entry(e *group.Entry) error {
 	for i, data := range e.Commands {
 		a.commandState = commandState{}
 		hashBefore := a.Hash()
-		resp, err := a.command(data, needResponse)
-		switch a.outcomeOf(err, hashBefore) {
-		case applied:
-		case appliedFailureBranch:
-			a.rejected = appendRejection(a.rejected, e.Index, Rejection{i, ErrCompareFailed})
-		case rejected:
-			a.rejected = appendRejection(a.rejected, e.Index, Rejection{i, err})
-		case rejectedAfterWrite:
-			return fmt.Errorf("internal error: command %d of entry %d changed data before it was "+
-				"rejected (%v): report this as a bug", i, e.Index, err)
-		case failed:
-			return fmt.Errorf("failed to apply command %d of entry %d: %w", i, e.Index, err)
+		resp, commandErr := a.command(data, needResponse)
+		if err := a.endCommand(i, commandErr, hashBefore); err != nil {
+			return err
 		}
 		if needResponse {
-			results[i] = a.result(resp, err)
+			results[i] = a.result(resp, commandErr)
 			e.Results[i] = &results[i]
 		}
 	}
@@ -146,15 +140,35 @@ func (a *applier) entry(e *group.Entry) error {
 	return nil
 }
 
+// endCommand acts on the outcome of the current entry's i-th command, which has returned err. It
+// returns an error only if the batch must be discarded.
+func (a *applier) endCommand(i int, err error, hashBefore uint64) error {
+	index := group.Index(a.index)
+	switch a.outcomeOf(err, hashBefore) {
+	case applied:
+		// There is nothing to record.
+	case appliedFailureBranch:
+		a.rejected = appendRejection(a.rejected, index, Rejection{i, ErrCompareFailed})
+	case rejected:
+		a.rejected = appendRejection(a.rejected, index, Rejection{i, err})
+	case rejectedAfterWrite:
+		return assert.Failed("command %d of entry %d changed no data before it was rejected with "+
+			"%q", i, index, err)
+	case failed:
+		return fmt.Errorf("failed to apply command %d of entry %d: %w", i, index, err)
+	}
+	return nil
+}
+
 // outcome is the way in which a command has ended.
 type outcome int
 
 const (
-	applied outcome = iota
-	appliedFailureBranch
-	rejected
-	rejectedAfterWrite
-	failed
+	applied              outcome = iota
+	appliedFailureBranch         // a transaction whose compare was false
+	rejected                     // without any change, on every member
+	rejectedAfterWrite           // a bug
+	failed                       // on this member only, which must stop applying
 )
 
 // outcomeOf classifies the end of the current command. hashBefore is the rolling hash at its start.
@@ -230,9 +244,9 @@ func (a *applier) command(data []byte, needResponse bool) (proto.Message, error)
 	if err := a.admit(c); err != nil {
 		return nil, err
 	}
-	resp, isAuth, err := a.changeAuth(c, data)
+	resp, isAuth, authErr := a.changeAuth(c, data)
 	if isAuth {
-		return resp, err
+		return resp, authErr
 	}
 	if err := checkLevel(c, level); err != nil {
 		return nil, err
@@ -301,6 +315,9 @@ func (a *applier) execute(c *command.Command, needResponse bool) (proto.Message,
 		return nil, a.changeAutopilot(c.Request, r)
 	case *command.CatalogChange:
 		return nil, a.changeCatalog(r)
+	case *command.Revocations:
+		a.revocations.set(r.Lists)
+		return nil, nil
 	case *command.QuotaChange:
 		return a.changeQuota(r)
 	case *pb.RangeRequest:

@@ -28,7 +28,10 @@ func (a *applier) checkPut(r *pb.PutRequest) error {
 func (a *applier) put(r *pb.PutRequest, needResponse bool) (*pb.PutResponse, error) {
 	// The response and its budget are local to this member. They decide whether the previous pair
 	// is returned, but must not affect what is stored.
-	returnsPrevious := r.PrevKv && needResponse && a.reservePrevKVs(r.Key, nil)
+	returnsPrevious := false
+	if r.PrevKv && needResponse {
+		returnsPrevious = a.reservePrevKVs(r.Key, nil)
+	}
 	var previous *mvccpb.KeyValue
 	if returnsPrevious || r.IgnoreValue {
 		var err error
@@ -37,16 +40,18 @@ func (a *applier) put(r *pb.PutRequest, needResponse bool) (*pb.PutResponse, err
 			return nil, fatal(err)
 		}
 	}
-	value, leaseID := r.Value, r.Lease
+	value := r.Value
 	if r.IgnoreValue {
 		value = previous.GetValue()
 	}
+	leaseID := r.Lease
 	if r.IgnoreLease {
 		leaseID = a.Lease(r.Key)
 	}
 	// The block of a compressed command can be stored as it is only if it holds exactly this value.
 	// It may instead hold the value of another put, or the whole command.
-	if len(value) > 0 && bytes.Equal(value, a.block.Content) {
+	blockHoldsValue := len(value) > 0 && bytes.Equal(value, a.block.Content)
+	if blockHoldsValue {
 		a.PutCompressed(r.Key, a.block.Content, a.block.Compressed, leaseID)
 	} else {
 		a.Put(r.Key, value, leaseID)
@@ -68,10 +73,14 @@ type putResponseAlloc struct {
 	header pb.ResponseHeader
 }
 
+// deleteRange executes a deletion, which needs no checks.
 func (a *applier) deleteRange(
 	r *pb.DeleteRangeRequest, needResponse bool,
 ) (*pb.DeleteRangeResponse, error) {
-	returnsPrevious := r.PrevKv && needResponse && a.reservePrevKVs(r.Key, r.RangeEnd)
+	returnsPrevious := false
+	if r.PrevKv && needResponse {
+		returnsPrevious = a.reservePrevKVs(r.Key, r.RangeEnd)
+	}
 	deleted, prevs, err := a.DeleteRange(r.Key, r.RangeEnd, returnsPrevious)
 	if err != nil {
 		return nil, fatal(err)
@@ -96,8 +105,14 @@ func (a *applier) txn(req *pb.TxnRequest, needResponse bool) (*pb.TxnResponse, e
 		return nil, err
 	}
 	resp, err := a.run(req, &path, needResponse)
-	if err != nil || !needResponse {
+	if err != nil {
 		return nil, err
+	}
+	if err := checkConsumed(path); err != nil {
+		return nil, fatal(err)
+	}
+	if !needResponse {
+		return nil, nil
 	}
 	resp.Header.Revision = a.Revision()
 	return resp, nil
@@ -118,31 +133,12 @@ func (a *applier) checkBranch(req *pb.TxnRequest, path []bool) error {
 	return err
 }
 
-// walk calls visit for each operation in the branches selected by path. It descends into nested
-// transactions instead of visiting them, and returns the unused remainder of path.
-func walk(req *pb.TxnRequest, path []bool, visit func(*pb.RequestOp) error) ([]bool, error) {
-	succeeded, rest := path[0], path[1:]
-	for _, op := range branch(req, succeeded) {
-		var err error
-		if txn := op.GetRequestTxn(); txn != nil {
-			rest, err = walk(txn, rest, visit)
-		} else {
-			err = visit(op)
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	return rest, nil
-}
-
 // run executes the operations in the branches selected by path, and consumes the elements of path
 // that it uses.
 func (a *applier) run(
 	req *pb.TxnRequest, path *[]bool, needResponse bool,
 ) (*pb.TxnResponse, error) {
-	succeeded := (*path)[0]
-	*path = (*path)[1:]
+	succeeded := takeBranch(path)
 	ops := branch(req, succeeded)
 	var responses []*pb.ResponseOp
 	if needResponse {
@@ -166,13 +162,15 @@ func (a *applier) run(
 	}, nil
 }
 
+// operation executes one operation of a transaction. Its response is valid only if needResponse is
+// set and there is no error.
 func (a *applier) operation(
 	op *pb.RequestOp, path *[]bool, needResponse bool,
 ) (*pb.ResponseOp, error) {
 	switch r := op.Request.(type) {
 	case *pb.RequestOp_RequestRange:
 		resp, err := a.read(r.RequestRange, needResponse)
-		if resp == nil {
+		if resp == nil { // a failure, or a response that is not needed or is omitted
 			return nil, err
 		}
 		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: resp}}, nil
@@ -209,7 +207,9 @@ func (a *applier) read(r *pb.RangeRequest, needResponse bool) (*pb.RangeResponse
 	}
 	res, err := a.RangeWithin(r, a.responseMemory())
 	if err != nil {
-		return nil, fatal(a.omitIfTooLarge(err))
+		// A result above the budget only omits the response. Any other error remains.
+		remainingErr := a.omitIfTooLarge(err)
+		return nil, fatal(remainingErr)
 	}
 	return rangeResponse(res), nil
 }

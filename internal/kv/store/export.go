@@ -15,14 +15,15 @@ import (
 
 // Export is a consistent view of the whole database at one Raft entry, for converting it to another
 // format. It does not block writes, but the data that it references stays on disk until Close. Its
-// methods may be called repeatedly and always return the same data.
+// methods may be called repeatedly and, unless they fail, return the same data.
 type Export struct {
-	view    *stateView
-	tables  *tables
-	auth    *auth.State
-	quotas  []Quota
-	compact int64
-	pruned  bool
+	view *stateView
+	// The other fields are read from view, because the store's own may already be newer.
+	tables          *tables
+	auth            *auth.State
+	quotas          []Quota
+	compactRevision int64
+	pruned          bool // view has none of the revisions that the compaction has discarded
 }
 
 // Export returns a view of the current database. The caller must close it.
@@ -40,24 +41,45 @@ func (s *Store) Export() (*Export, error) {
 		return nil, err
 	}
 	e := &Export{view: v.(*stateView)}
-	db := e.view.snap.Reader
-	t, err1 := readTables(db)
-	users, err2 := readAuth(db)
-	quotas, err3 := readQuotas(db)
-	compacted, err4 := mvcc.Compacted(db)
-	if err := e.view.check(errors.Join(err1, err2, err3, err4)); err != nil {
-		return nil, errors.Join(fmt.Errorf("failed to export the database: %w", err), e.Close())
+	readErr := e.readMetadata()
+	if err := e.view.check(readErr); err != nil {
+		closeErr := e.Close()
+		return nil, errors.Join(fmt.Errorf("failed to export the database: %w", err), closeErr)
 	}
-	e.tables, e.auth, e.quotas, e.compact = t, users, quotas.list(), compacted
-	e.pruned = pruned && prunedAt == e.compact && g == e.view.g
+	// A compaction or a snapshot may have come in between. The status then does not describe the
+	// view, and a wrong claim to be pruned would look like lost records to the importer.
+	isStatusOfView := g == e.view.g && prunedAt == e.compactRevision
+	e.pruned = pruned && isStatusOfView
 	return e, nil
+}
+
+func (e *Export) readMetadata() (err error) {
+	db := e.view.snap.Reader
+	e.tables, err = readTables(db)
+	if err != nil {
+		return err
+	}
+	e.auth, err = readAuth(db)
+	if err != nil {
+		return err
+	}
+	quotas, err := readQuotas(db)
+	if err != nil {
+		return err
+	}
+	e.quotas = quotas.list()
+	e.compactRevision, err = mvcc.Compacted(db)
+	return err
 }
 
 // Position returns the last Raft entry that the view includes.
 func (e *Export) Position() group.Position { return e.view.pos }
 
 // Revision returns the latest revision.
-func (e *Export) Revision() (int64, error) { return mvcc.Newest(e.view.snap.Reader) }
+func (e *Export) Revision() (int64, error) {
+	revision, err := mvcc.Newest(e.view.snap.Reader)
+	return revision, e.view.check(err)
+}
 
 // WriteTo writes the whole database as a snapshot stream, in the same format as Store.View.
 func (e *Export) WriteTo(to io.Writer) (int64, error) { return e.view.WriteTo(to) }
@@ -92,7 +114,7 @@ func (e *Export) Attributions(visit func(mvcc.Revision, []byte) error) error {
 
 // Compacted returns the compaction revision, and whether all compacted revisions have been pruned,
 // so that Changes visits none of them.
-func (e *Export) Compacted() (revision int64, pruned bool) { return e.compact, e.pruned }
+func (e *Export) Compacted() (revision int64, pruned bool) { return e.compactRevision, e.pruned }
 
 // Changes calls visit for every stored revision; see mvcc.Changes.
 func (e *Export) Changes(visit func(mvcc.Change) error) error {

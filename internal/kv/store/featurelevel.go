@@ -9,9 +9,16 @@ import (
 )
 
 // MaxFeatureLevel is the highest feature level that this release supports. At level 0, members log,
-// store and send only what release 8451e20 understands. Level 1 adds attribution, prefix quotas and
+// store and send only what every release understands. Level 1 adds attribution, prefix quotas and
 // extensions of the replication protocol. docs/operations/upgrades.md lists the later levels.
-const MaxFeatureLevel = 4
+const MaxFeatureLevel = 5
+
+const (
+	// metaFormat is the key of one byte: formatVersion plus the feature level.
+	metaFormat = "mformat"
+	// formatVersion is the version of the database format at feature level 0.
+	formatVersion = 1
+)
 
 // ErrMembershipChanged is returned for a command.Upgrade that is based on an outdated membership.
 var ErrMembershipChanged = errors.New("the membership changed while the feature level was raised")
@@ -38,7 +45,8 @@ func (r *featureLevelRow) read(db pebbledb.Reader) error {
 	}
 	defer closer.Close()
 	const newest = formatVersion + MaxFeatureLevel
-	if len(format) != 1 || format[0] < formatVersion || format[0] > newest {
+	isSupported := len(format) == 1 && formatVersion <= format[0] && format[0] <= newest
+	if !isSupported {
 		return fmt.Errorf("%w: found format %v, but this binary supports formats up to %d: "+
 			"run the newer Kvorum version that wrote it", ErrNewerFormat, format, newest)
 	}
@@ -50,10 +58,13 @@ func (r *featureLevelRow) read(db pebbledb.Reader) error {
 func (a *applier) upgrade(u command.Upgrade) error {
 	switch {
 	case u.Level <= a.level.load():
+		// Several members may propose the same upgrade.
 		return nil
 	case u.ConfigIndex != a.members.load().ConfigIndex:
+		// A member that the proposer has not checked may have joined.
 		return ErrMembershipChanged
 	case u.Level > MaxFeatureLevel:
+		// The other members accept the upgrade, so a rejection would make this one diverge.
 		return fatal(fmt.Errorf("%w: the cluster is at feature level %d, but this binary supports "+
 			"only level %d: run the Kvorum version that the other members run", ErrNewerFormat,
 			u.Level, MaxFeatureLevel))
@@ -63,12 +74,13 @@ func (a *applier) upgrade(u command.Upgrade) error {
 	return nil
 }
 
-// publishLevel makes a raised feature level visible. It also starts a flush, so that an older
-// release rejects the data directory at startup rather than while it replays the Raft log.
+// publishLevel makes a raised feature level visible. Unless the store is deterministic, it also
+// starts a flush, so that an older release rejects the data directory at startup rather than while
+// it replays the Raft log.
 func (d *database) publishLevel(g *generation) {
 	d.level.Store(g.tables().level.load())
 	if d.opts.Deterministic {
-		return
+		return // the flush would race with the next entries
 	}
 	if _, err := g.db.AsyncFlush(); err != nil {
 		d.opts.Logger.Warn("failed to flush the database after the feature level rose",

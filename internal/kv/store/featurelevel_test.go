@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/replica/group"
@@ -41,9 +42,18 @@ func TestUnsupportedFeatureLevelStopsTheMember(t *testing.T) {
 	defer mustClose(t, s)
 	pos := s.Position()
 	pos.Index++
-	entry := group.Entry{Index: pos.Index, Commands: [][]byte{upgradeTo(s, MaxFeatureLevel+1)}}
+	entry := group.Entry{Index: pos.Index, Commands: commands(t, put("k", "v"))}
+	entry.Commands = append(entry.Commands, upgradeTo(s, MaxFeatureLevel+1))
 	if err := s.Apply([]group.Entry{entry}, pos); !errors.Is(err, ErrNewerFormat) {
 		t.Errorf("got %v, want ErrNewerFormat", err)
+	}
+	// The put is in the key index, but was never written. Reads run until the member has stopped.
+	req := &pb.RangeRequest{Key: []byte("k"), CountOnly: true}
+	if resp, err := s.Range(t.Context(), req); !errors.Is(err, ErrNewerFormat) {
+		t.Errorf("a read of half an entry returned %v, %v", resp, err)
+	}
+	if err := s.Failure(); err != nil {
+		t.Errorf("the store requests a repair, which cannot help: %v", err)
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 func TestFlushesSkipUselessCompression(t *testing.T) {
 	o := testOptions(vfs.NewMem()).withDefaults()
 	o.Deterministic, o.MemTableBytes = true, 4<<20
-	db, err := o.openPebble(dbName(1), false, o.newDiskMonitor())
+	db, err := o.openPebble(dbName(1), createNew, o.newDiskMonitor())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,10 +18,12 @@ const importBatchBytes = 1 << 20
 // Import is an initial database that is being populated.
 type Import struct {
 	db       pebbledb.DB
-	batch    pebbledb.Batch
+	batch    pebbledb.Batch // the records that have not been committed
 	loader   *mvcc.Loader
-	revision int64
-	level    uint64
+	revision int64  // the latest revision; set by finish
+	level    uint64 // the feature level
+	// besideMember is set if a running member needs a reserve on the same disk.
+	besideMember bool
 }
 
 // Revision returns the latest revision of the database. It is valid once CreateFrom has returned.
@@ -50,9 +52,9 @@ func (s *Store) InstallFrom(
 	pos group.Position, members []Member, compacted int64, pruned bool, fill func(*Import) error,
 ) (*Import, error) {
 	var i *Import
-	err := s.stager.stage(pos, func(name string) (_ *mvcc.Collector, err error) {
-		i, err = s.opts.importInto(name, pos, members, compacted, pruned, fill)
-		return nil, err
+	err := s.stager.stage(pos, func(name string) (_ *mvcc.Collector, importErr error) {
+		i, importErr = s.opts.importInto(name, pos, members, compacted, pruned, fill)
+		return nil, importErr // an import collects no keys, so Install reads them
 	})
 	if err != nil {
 		return nil, err
@@ -65,22 +67,55 @@ func (o Options) importInto(
 	name string, pos group.Position, members []Member, compacted int64, pruned bool,
 	fill func(*Import) error,
 ) (*Import, error) {
-	db, err := o.openPebble(name, false, o.newDiskMonitor())
+	db, err := o.createPebble(name)
 	if err != nil {
 		return nil, err
 	}
 	i := &Import{db: db, batch: db.NewBatch(), loader: mvcc.NewLoader(compacted, pruned)}
-	if err = fill(i); err == nil {
-		err = i.finish(pos, members)
+	i.besideMember = name != dbName(1) // only InstallFrom creates a later database
+	// A wrong claim to be pruned would look like lost records at every start, so it is recounted.
+	needsRecount := pruned && compacted > 0
+	populate := func() error {
+		if err := fill(i); err != nil {
+			return err
+		}
+		if err := i.finish(pos, members); err != nil {
+			return err
+		}
+		if needsRecount {
+			return o.recount(db)
+		}
+		return nil
 	}
-	err = errors.Join(err, i.batch.Close(), db.Close())
-	if err == nil {
-		err = o.syncDir() // the database must be durable before CURRENT points to it
-	}
-	if err != nil {
-		return nil, fmt.Errorf("failed to import into %s: %w", o.join(name), err)
+	populateErr := populate()
+	if err := o.closeImport(i, populateErr); err != nil {
+		removeErr := o.FS.RemoveAll(o.join(name))
+		return nil, fmt.Errorf("failed to import into %s: %w", o.join(name),
+			errors.Join(err, removeErr))
 	}
 	return i, nil
+}
+
+// recount runs mvcc.Recount on db, and flushes the result.
+func (o Options) recount(db pebbledb.DB) error {
+	opts := mvcc.Options{
+		IndexBytes: o.IndexBytes, BuildBytes: o.IndexBuildBytes, Readers: o.readers(),
+	}
+	if err := mvcc.Recount(db, opts); err != nil {
+		return err
+	}
+	return db.Flush()
+}
+
+// closeImport closes the database of i, and returns populateErr with any error of its own. If there
+// is none, the database is durable, as it must be before a pointer file names it.
+func (o Options) closeImport(i *Import, populateErr error) error {
+	batchErr := i.batch.Close()
+	closeErr := i.db.Close()
+	if err := errors.Join(populateErr, batchErr, closeErr); err != nil {
+		return err
+	}
+	return o.syncDir()
 }
 
 // Change adds one revision of a key. Changes must be added in ascending revision order.
@@ -93,7 +128,9 @@ func (i *Import) Change(c mvcc.Change) error {
 
 // Lease adds a lease. Keys are attached to it through their lease IDs.
 func (i *Import) Lease(l lease.Lease) error {
-	key, value := lease.RecordKey(l.ID), lease.AppendRecord(nil, l)
+	key := lease.RecordKey(l.ID)
+	value := lease.AppendRecord(nil, l)
+	// The lease comes from another system. An invalid record would make the first start fail.
 	if _, err := lease.DecodeRecord(key, value); err != nil {
 		return err
 	}
@@ -130,6 +167,9 @@ func (i *Import) commit(minBytes int) error {
 	if i.batch.Len() < minBytes {
 		return nil
 	}
+	if err := i.checkSpace(); err != nil {
+		return err
+	}
 	if err := i.batch.Commit(); err != nil {
 		return err
 	}
@@ -137,16 +177,26 @@ func (i *Import) commit(minBytes int) error {
 	return nil
 }
 
+// checkSpace precedes the commit of a batch, because a flush that finds the disk full is fatal.
+func (i *Import) checkSpace() error {
+	if i.besideMember {
+		return i.db.CheckGrowth(int64(i.batch.Len()), i.db.Flush)
+	}
+	return i.db.CheckSpace(int64(i.batch.Len()), 0, i.db.Flush)
+}
+
+// finish writes the metadata that every database has, and makes the database durable.
 func (i *Import) finish(pos group.Position, members []Member) error {
-	var err error
-	if i.revision, err = i.loader.Finish(i.batch); err != nil {
+	revision, err := i.loader.Finish(i.batch)
+	if err != nil {
 		return err
 	}
-	return errors.Join(
-		i.batch.Set([]byte(metaFormat), formatRecord(i.level)),
-		i.batch.Set([]byte(metaPosition), pos.Encode()),
-		writeMembers(i.batch, members),
-		i.commit(0),
-		i.db.Flush(),
-	)
+	i.revision = revision
+	if err := writeRequired(i.batch, i.level, pos, members); err != nil {
+		return err
+	}
+	if err := i.commit(0); err != nil {
+		return err
+	}
+	return i.db.Flush()
 }

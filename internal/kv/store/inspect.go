@@ -3,10 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
@@ -39,7 +36,7 @@ type Inspection struct {
 	Leases       int
 
 	// Revision is the latest revision. Compacted is the compaction revision, below which nothing
-	// can be read, or -1 if there has been no compaction.
+	// can be read, or is not positive without a compaction; see Store.CompactRevision.
 	Revision, Compacted int64
 	Keys                int
 	// LogicalBytes is the size that counts toward the quota. DiskBytes is the size of the files.
@@ -56,88 +53,134 @@ type Inspection struct {
 // reports corruption with the file name. The directory must not be open elsewhere. The caller must
 // close the Inspection.
 func Inspect(opts Options) (*Inspection, error) {
-	opts = opts.withDefaults()
-	opts.FS, opts.readOnly, opts.verify = readOnlyFS{opts.FS}, true, true
+	opts = opts.withDefaults().asReadOnly()
+	opts.verify = true
 	p, err := opts.readPointer(currentFile)
 	if err != nil {
 		return nil, err
 	}
-	in := &Inspection{Database: opts.join(p.name), monitor: &diskMonitor{flushed: func() {}}}
+	in := &Inspection{Database: opts.join(p.name), monitor: newReadOnlyMonitor()}
 	staged, err := opts.readStaged()
 	if err != nil {
 		return nil, err
 	}
 	in.Staged = staged.index
-	if in.db, err = opts.openPebble(p.name, true, in.monitor); err != nil {
+	in.db, err = opts.openPebble(p.name, openExisting, in.monitor)
+	if err != nil {
 		return nil, err
 	}
 	if err := in.load(opts, p.name); err != nil {
-		return nil, errors.Join(fmt.Errorf("failed to load the database in %s: %w", in.Database,
-			err), in.db.Close())
+		loadErr := fmt.Errorf("failed to load the database in %s: %w", in.Database, err)
+		return nil, errors.Join(loadErr, in.db.Close())
 	}
 	return in, nil
 }
 
 func (in *Inspection) load(opts Options, name string) error {
-	tables, err := tablesOf(opts, in.db, name)
-	for r := (&uncached.Reader{FS: opts.FS}); err == nil && len(tables) > 0; tables = tables[1:] {
-		err = verifyTable(r, tables[0].path)
-	}
+	files, err := tablesOf(opts, in.db, name)
 	if err != nil {
+		return err
+	}
+	if err := verifyTables(&uncached.Reader{FS: opts.FS}, files); err != nil {
 		return err
 	}
 	g := &generation{db: in.db}
 	pos, err := g.load(opts, nil)
-	if corruption := in.monitor.failure.Load(); corruption != nil {
+	corruption := in.monitor.failure.Load()
+	switch {
+	case corruption != nil:
 		return *corruption // this error names the corrupt file
-	} else if isDamage(err) {
+	case isDamage(err):
 		return asDamage(err)
-	}
-	if err != nil {
+	case err != nil:
 		return err
 	}
+	in.Position = pos
+
 	t := g.tables()
-	in.Position, in.Members, in.Version = pos, t.members.list(), t.version.load()
-	in.Witness, in.Rehearsal = t.members.load().Witness, t.members.load().IsRehearsal()
-	in.Alarms, in.Catalog = alarmsOf(t.alarms.load(), pb.AlarmType_NONE), t.catalog.load()
-	users := g.auth.current.Load().Table()
-	in.Auth, in.Users, in.Roles = users.Enabled, len(users.Users), len(users.Roles)
-	in.Revision, in.Compacted, in.Keys = g.state.Revision(), g.state.CompactRevision(),
-		g.state.Keys()
-	in.LogicalBytes, in.Hash, in.DiskBytes = g.state.LogicalBytes(), g.state.Hash(),
-		pebbledb.Unwrap(in.db).Metrics().DiskSpaceUsage()
-	return in.EachLease(func(lease.Lease) error {
-		in.Leases++
-		return nil
-	})
+	in.setMembers(t.members.load())
+	in.Version = t.version.load()
+	in.Alarms = alarmsOf(t.alarms.load(), pb.AlarmType_NONE)
+	in.Catalog = t.catalog.load()
+
+	accounts := g.auth.current.Load().Table()
+	in.Auth = accounts.Enabled
+	in.Users = len(accounts.Users)
+	in.Roles = len(accounts.Roles)
+
+	in.Revision = g.state.Revision()
+	in.Compacted = g.state.CompactRevision()
+	in.Keys = g.state.Keys()
+	in.LogicalBytes = g.state.LogicalBytes()
+	in.Hash = g.state.Hash()
+	in.DiskBytes = pebbledb.Unwrap(in.db).Metrics().DiskSpaceUsage()
+	in.Leases = g.leases.Len()
+	return nil
 }
 
-// InspectCorrupt is like Inspect for a corrupt database. It reads only the metadata, or else its
-// copy, and sets Position, Members, Witness, Rehearsal and Revision. The result needs no Close.
+func (in *Inspection) setMembers(t MemberTable) {
+	in.Members = t.Rows
+	in.Witness = t.Witness
+	in.Rehearsal = t.IsRehearsal()
+}
+
+// InspectCorrupt is like Inspect for a corrupt database. It reads only the metadata or, if that is
+// corrupt, its copy, and sets Position, Members, Witness, Rehearsal and Revision. If the copy is
+// unreadable too, they describe an empty database at index 0. The result needs no Close.
 func InspectCorrupt(opts Options) (*Inspection, error) {
 	opts = opts.withDefaults()
 	opts.salvaging = true
 	in := new(Inspection)
-	read := func(db pebbledb.DB, err error) error {
-		if err != nil {
-			return err
-		}
-		g := &generation{db: db}
-		if in.Position, err = g.loadMetadata(); err == nil {
-			table := g.tables().members.load()
-			in.Members, in.Witness, in.Rehearsal = table.Rows, table.Witness, table.IsRehearsal()
-			in.Revision, err = mvcc.Newest(db.Reader)
-		}
-		return errors.Join(err, db.Close())
-	}
-	if read(opts.openReadOnly()) == nil {
+	// The database itself is preferred, because the copy may lag behind it.
+	databaseErr := in.loadFromDatabase(opts)
+	if databaseErr == nil {
 		return in, nil
 	}
-	memory, err := opts.loadMetadataCopy(opts.currentName())
-	if err != nil {
+	if !isDamage(databaseErr) {
+		return nil, databaseErr // the database may be intact, and newer than its copy
+	}
+	if err := in.loadFromCopy(opts); err != nil {
 		return nil, err
 	}
-	return in, read(memory.openPebble(opts.currentName(), true, memory.newDiskMonitor()))
+	return in, nil
+}
+
+func (in *Inspection) loadFromDatabase(opts Options) error {
+	db, err := opts.openReadOnly()
+	if err != nil {
+		return err
+	}
+	loadErr := in.loadMetadata(db)
+	return errors.Join(loadErr, db.Close())
+}
+
+func (in *Inspection) loadFromCopy(opts Options) error {
+	name, err := opts.currentName()
+	if err != nil {
+		return err
+	}
+	memory, err := opts.loadMetadataCopy(name)
+	if err != nil {
+		return err
+	}
+	db, err := memory.openPebble(name, openExisting, memory.newDiskMonitor())
+	if err != nil {
+		return err
+	}
+	loadErr := in.loadMetadata(db)
+	return errors.Join(loadErr, db.Close())
+}
+
+// loadMetadata sets the fields that InspectCorrupt documents.
+func (in *Inspection) loadMetadata(db pebbledb.DB) (err error) {
+	g := &generation{db: db}
+	in.Position, err = g.loadMetadata()
+	if err != nil {
+		return err
+	}
+	in.setMembers(g.tables().members.load())
+	in.Revision, err = mvcc.Newest(db.Reader)
+	return err
 }
 
 // Changes calls visit for every stored revision; see mvcc.Changes.
@@ -153,7 +196,8 @@ func (in *Inspection) EachLease(visit func(lease.Lease) error) error {
 // preferCorruption replaces a non-nil err with the recorded corruption error, if any, because that
 // error names the file.
 func (in *Inspection) preferCorruption(err error) error {
-	if corruption := in.monitor.failure.Load(); err != nil && corruption != nil {
+	corruption := in.monitor.failure.Load()
+	if err != nil && corruption != nil {
 		return *corruption
 	}
 	return err
@@ -163,30 +207,3 @@ func (in *Inspection) preferCorruption(err error) error {
 //
 //go:noinline
 func (in *Inspection) Close() error { return in.db.Close() }
-
-// readOnlyFS rejects all modifications.
-type readOnlyFS struct{ vfs.FS }
-
-var errReadOnly = fmt.Errorf("directory was opened read-only: %w", fs.ErrPermission)
-
-// Lock does nothing. The caller of Inspect has already excluded writers.
-func (readOnlyFS) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }
-
-// Create and all other methods that would modify the file system return errReadOnly.
-
-func (readOnlyFS) Create(string, vfs.DiskWriteCategory) (vfs.File, error) {
-	return nil, errReadOnly
-}
-func (readOnlyFS) Link(string, string) error          { return errReadOnly }
-func (readOnlyFS) Remove(string) error                { return errReadOnly }
-func (readOnlyFS) RemoveAll(string) error             { return errReadOnly }
-func (readOnlyFS) Rename(string, string) error        { return errReadOnly }
-func (readOnlyFS) MkdirAll(string, fs.FileMode) error { return errReadOnly }
-func (readOnlyFS) OpenReadWrite(
-	string, vfs.DiskWriteCategory, ...vfs.OpenOption,
-) (vfs.File, error) {
-	return nil, errReadOnly
-}
-func (readOnlyFS) ReuseForWrite(string, string, vfs.DiskWriteCategory) (vfs.File, error) {
-	return nil, errReadOnly
-}

@@ -1,37 +1,23 @@
 package store
 
 import (
-	"errors"
-	"io/fs"
-	"slices"
-	"strings"
-	"syscall"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/replica/group"
-)
-
-// A corrupt database is never deleted. Before it is replaced, it gets a corruptMarker with the
-// error. When it is no longer in use, keptPrefix is added to its name.
-const (
-	corruptMarker = "CORRUPT"
-	keptPrefix    = "corrupt-"
 )
 
 // Install implements group.StateMachine.
 func (s *Store) Install(pos group.Position) error {
 	s.staging.Lock()
 	defer s.staging.Unlock()
-	name, keys, err := s.stager.takeStaged(pos)
+	staged, err := s.stager.takeStaged(pos)
 	if err != nil {
 		return err
 	}
-	if err := s.replace(name, keys, nil); err != nil {
+	if err := s.replace(staged, nil); err != nil {
 		return err
 	}
+	// The Raft log has already recorded the snapshot. STAGED is therefore removed last, so that
+	// after a crash either it or CURRENT names the new database.
 	return s.opts.files().Unstage()
 }
 
@@ -39,25 +25,31 @@ func (s *Store) Install(pos group.Position) error {
 func (s *Store) Repair(pos group.Position, catchUp func(group.StateMachine) error) error {
 	s.staging.Lock()
 	defer s.staging.Unlock()
-	name, keys, err := s.stager.takeStaged(pos)
+	staged, err := s.stager.takeStaged(pos)
 	if err != nil {
 		return err
 	}
-	if err := s.opts.files().Unstage(); err != nil { // the database does not stay at pos
+	// Unlike in Install, STAGED is removed first. catchUp moves the database beyond pos, and after
+	// a crash it must not be installed as the snapshot at pos.
+	if err := s.opts.files().Unstage(); err != nil {
 		return err
 	}
-	return s.replace(name, keys, catchUp)
+	return s.replace(staged, catchUp)
 }
 
-// replace makes the named database the current one. catchUp is nil except in a repair.
-func (s *Store) replace(
-	name string, keys *mvcc.Collector, catchUp func(group.StateMachine) error,
-) error {
+// replace makes the staged database the current one. catchUp is nil except in a repair.
+func (s *Store) replace(staged stagedDatabase, catchUp func(group.StateMachine) error) error {
 	old := s.current // only the holder of s.staging changes it
+	// Retiring old deletes its directory. A placeholder's name is only a guess if CURRENT is lost.
+	sharesDirectory := staged.name == old.name && !old.placeholder
+	if sharesDirectory {
+		return assert.Failed("the staged database %s is not the current one", staged.name)
+	}
+	// The marker precedes the switch, because the next start deletes an old database without one.
 	if err := s.markIfCorrupt(old); err != nil {
 		return err
 	}
-	next, err := s.switchTo(name, keys, catchUp)
+	next, err := s.switchTo(staged, catchUp)
 	if err != nil {
 		return err
 	}
@@ -72,113 +64,92 @@ func (s *Store) replace(
 	}
 	s.opts.CatalogChanged()
 	if s.tolerates(next.damage.load().Err) {
-		s.opts.OnDamage() // at the earlier call, Damage still described the old database
+		// OnDamage was called when the corruption was found, but Damage then still described the
+		// old database.
+		s.opts.OnDamage()
 	}
 	old.retired.Store(true)
 	s.release(old)
+	// The sender may not have finished pruning, and a snapshot has no disk index.
 	s.pruner.trigger(next)
 	s.indexer.trigger(next)
 	return nil
 }
 
-// switchTo opens the named database and directs all later calls to it.
+// switchTo opens the staged database and directs all later calls to it.
 func (s *Store) switchTo(
-	name string, keys *mvcc.Collector, catchUp func(group.StateMachine) error,
+	staged stagedDatabase, catchUp func(group.StateMachine) error,
 ) (*generation, error) {
 	opts := s.opts
 	opts.IndexBuildBytes = s.stager.buildBytes()
-	next, pos, err := s.openGeneration(opts, name, keys)
+	next, pos, err := s.openGeneration(opts, staged.name, staged.keys)
 	if err != nil {
 		return nil, err
 	}
-	if catchUp != nil {
-		hidden := s.unobserved(next, pos)
-		err = errors.Join(catchUp(hidden), hidden.Flush())
-		pos = hidden.Position()
+	isRepair := catchUp != nil
+	if pos.Index != staged.index { // staging has checked this, so a difference is a bug
+		s.release(next)
+		return nil, assert.Failed("%s is at the staged index %d, not at %d", staged.name,
+			staged.index, pos.Index)
 	}
-	if err == nil && s.opts.OnCorruptOpen != nil {
-		err = s.upkeep.copyMetadata(next)
-	}
-	if err == nil {
-		// Once CURRENT is replaced, a restart opens the new database.
-		err = s.opts.writePointer(currentFile, pointer{name: name})
-		if err != nil && catchUp != nil {
-			s.opts.Fatal(err) // CURRENT may name either, so the old one must not continue
+	if isRepair {
+		pos, err = s.catchUpUnobserved(next, pos, catchUp)
+		if err != nil {
+			next.retired.Store(true) // it is no longer staged, so the next repair needs a new one
+			s.release(next)
+			return nil, err
 		}
 	}
-	if err != nil {
+	if s.opts.OnCorruptOpen != nil {
+		// The new database must have its copy before a restart can depend on it.
+		if err := s.upkeep.copyMetadata(next); err != nil {
+			next.retired.Store(isRepair) // a restart still needs the database of an Install
+			s.release(next)
+			return nil, err
+		}
+	}
+	// Once CURRENT is replaced, a restart opens the new database.
+	if err := s.opts.writePointer(currentFile, pointer{name: staged.name}); err != nil {
+		if isRepair {
+			// CURRENT may name either database, so the old one must not continue. After Install,
+			// the error itself stops the member.
+			s.opts.Fatal(err)
+		}
 		s.release(next)
 		return nil, err
 	}
+	s.rejections.skipThrough(pos.Index)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.setCurrent(next, pos)
 	return next, nil
 }
 
-// unobserved returns a Store that applies entries to g without notifying anyone. The observers of s
+// catchUpUnobserved lets catchUp apply entries to g, which is at pos, and returns the new position.
+func (s *Store) catchUpUnobserved(
+	g *generation, pos group.Position, catchUp func(group.StateMachine) error,
+) (group.Position, error) {
+	hidden := s.unobserved(g, pos)
+	if err := catchUp(hidden); err != nil {
+		return group.Position{}, err
+	}
+	// The flush precedes the switch, because DurableIndex must not decrease, and the old database
+	// may be durable beyond the snapshot.
+	if err := hidden.Flush(); err != nil {
+		return group.Position{}, err
+	}
+	return hidden.Position(), nil
+}
+
+// unobserved returns a Store that applies entries to g without notifying the observers of s, which
 // have seen those entries already. The result must not be closed.
 func (s *Store) unobserved(g *generation, pos group.Position) *Store {
-	hidden := newStore(s.opts)
-	o := &hidden.opts
-	o.Leases, o.Members, o.Now, o.CatalogChanged = nil, nil, nil, func() {}
+	opts := s.opts
+	opts.Leases = nil
+	opts.Members = nil
+	opts.CatalogChanged = func() {}
+	opts.Now = nil // the entries are not counted or logged as slow again
+	hidden := newStore(opts)
 	hidden.setCurrent(g, pos)
 	return hidden
-}
-
-func (d *database) markIfCorrupt(g *generation) error {
-	cause := g.damage.load().Err
-	if cause == nil || g.damage.transient.Load() {
-		return nil
-	}
-	path := d.opts.FS.PathJoin(d.opts.join(g.name), corruptMarker)
-	err := durable.Replace(d.opts.FS, path, strings.NewReader(cause.Error()+"\n"))
-	if errors.Is(err, fs.ErrNotExist) { // there is nothing to keep
-		return nil
-	}
-	return err
-}
-
-// discard deletes a database that is not in use, or renames it if it is corrupt.
-func (o Options) discard(name string) error {
-	corrupt, err := durable.Exists(o.FS, o.FS.PathJoin(o.join(name), corruptMarker))
-	switch {
-	case err != nil:
-		return err
-	case corrupt:
-		return keepCorrupt(o.FS, o.join(name), o.join(keptPrefix+name))
-	}
-	return o.FS.RemoveAll(o.join(name))
-}
-
-// keepCorrupt renames the directory of a corrupt database. overlayfs rejects that with EXDEV for a
-// directory of a lower layer, whose files are then moved one at a time.
-func keepCorrupt(disk vfs.FS, from, to string) error {
-	if err := durable.Rename(disk, from, to); !errors.Is(err, syscall.EXDEV) {
-		return err
-	}
-	names, err := disk.List(from)
-	if err := errors.Join(err, durable.MakeDir(disk, to)); err != nil {
-		return err
-	}
-	// The marker moves last, because discard deletes a directory without it.
-	names = slices.DeleteFunc(names, func(name string) bool { return name == corruptMarker })
-	for _, name := range append(names, corruptMarker) {
-		err := durable.Rename(disk, disk.PathJoin(from, name), disk.PathJoin(to, name))
-		if err != nil {
-			return err
-		}
-	}
-	return disk.Remove(from)
-}
-
-// KeptDatabases returns the paths of the corrupt databases that have been replaced.
-func (d *database) KeptDatabases() (paths []string, err error) {
-	names, err := d.opts.FS.List(d.opts.Dir)
-	for _, name := range slices.Sorted(slices.Values(names)) {
-		if strings.HasPrefix(name, keptPrefix) {
-			paths = append(paths, d.opts.join(name))
-		}
-	}
-	return paths, err
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
@@ -15,13 +16,15 @@ type leaseWriter struct {
 	table    *lease.Table
 	writer   *mvcc.Writer
 	batch    pebbledb.Batch
-	observer lease.Observer
+	observer lease.Observer // may be nil
 }
 
+// newLeaseWriter also connects the table to w, so that each put and delete updates the keys that
+// are attached to a lease.
 func newLeaseWriter(
 	t *lease.Table, w *mvcc.Writer, b pebbledb.Batch, o lease.Observer,
 ) *leaseWriter {
-	w.LeaseChanged = func(key string, old, new int64) { t.Move(key, lease.ID(old), lease.ID(new)) }
+	w.LeaseChanged = func(key string, from, to int64) { t.Move(key, lease.ID(from), lease.ID(to)) }
 	return &leaseWriter{table: t, writer: w, batch: b, observer: o}
 }
 
@@ -32,7 +35,8 @@ func (w *leaseWriter) exists(id lease.ID) bool {
 
 // put adds or replaces a lease.
 func (w *leaseWriter) put(l lease.Lease) error {
-	key, value := lease.RecordKey(l.ID), lease.AppendRecord(nil, l)
+	key := lease.RecordKey(l.ID)
+	value := lease.AppendRecord(nil, l)
 	if err := w.batch.Set(key, value); err != nil {
 		return fatal(fmt.Errorf("failed to write a lease: %w", err))
 	}
@@ -43,6 +47,11 @@ func (w *leaseWriter) put(l lease.Lease) error {
 
 // remove deletes a lease that has no attached keys left.
 func (w *leaseWriter) remove(id lease.ID) error {
+	// After a failed read of the disk index, a key may remain, and the batch is discarded.
+	if assert.Enabled() && w.writer.Err() == nil {
+		keys := w.table.KeyCount(id)
+		assert.That(keys == 0, "the revoked lease %x has no keys, but it has %d", id, keys)
+	}
 	key := lease.RecordKey(id)
 	if err := w.batch.Delete(key); err != nil {
 		return fatal(fmt.Errorf("failed to delete a lease: %w", err))
@@ -60,6 +69,7 @@ func (a *applier) leaseGrant(r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, e
 	if a.leases.exists(l.ID) {
 		return nil, ErrLeaseExists
 	}
+	// An older member stores and hashes the record without the index.
 	if a.level.load() >= lease.GrantIndexLevel {
 		l.GrantIndex = a.index
 	}
@@ -85,8 +95,9 @@ func (a *applier) leaseRevoke(r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse
 
 // revoke deletes an existing lease and its keys, in key order and in the current transaction.
 func (a *applier) revoke(id lease.ID, keys []string) error {
+	const returnsPrevious = false
 	for _, key := range keys {
-		if _, _, err := a.DeleteRange([]byte(key), nil, false); err != nil {
+		if _, _, err := a.DeleteRange([]byte(key), nil, returnsPrevious); err != nil {
 			return fatal(err)
 		}
 	}
@@ -94,10 +105,11 @@ func (a *applier) revoke(id lease.ID, keys []string) error {
 }
 
 // expire revokes the leases, each in its own revision, as if they had been revoked one at a time.
-// It skips leases that no longer exist.
+// It skips a lease that no longer exists, even if a later lease has its ID.
 func (a *applier) expire(ids []lease.ID, grantIndexes []uint64) (*pb.LeaseRevokeResponse, error) {
 	for i, id := range ids {
-		if l, ok := a.leases.table.Get(id); !ok || reusesID(l, grantIndexes, i) {
+		l, ok := a.leases.table.Get(id)
+		if !ok || reusesID(l, grantIndexes, i) {
 			continue
 		}
 		a.NextTxn()
@@ -118,6 +130,7 @@ func (a *applier) leaseCheckpoint(
 		if !ok || reusesID(l, grantIndexes, i) {
 			continue
 		}
+		// A checkpoint must not extend a lease beyond its TTL. A negative value is treated as 0.
 		remaining := max(0, min(c.GetRemaining_TTL(), l.TTL))
 		if remaining == l.Remaining {
 			continue
@@ -130,8 +143,8 @@ func (a *applier) leaseCheckpoint(
 	return &pb.LeaseCheckpointResponse{Header: revisionHeader(a.Revision())}, nil
 }
 
-// reusesID reports whether l is a later lease with the same ID as the command's i-th lease, which
-// ended while the command was in flight. A command without grant indexes matches by ID alone.
+// reusesID reports whether the command's i-th lease ended while the command was in flight, and l is
+// a later lease with the same ID. A command without grant indexes matches by ID alone.
 func reusesID(l lease.Lease, grantIndexes []uint64, i int) bool {
 	return i < len(grantIndexes) && grantIndexes[i] != l.GrantIndex
 }
@@ -139,9 +152,10 @@ func reusesID(l lease.Lease, grantIndexes []uint64, i int) bool {
 // Lease returns a lease and its attached keys in sorted order. ok is false if the lease does not
 // exist.
 func (r *metadataReader) Lease(id lease.ID) (l lease.Lease, keys []string, ok bool) {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
-	if l, ok = g.leases.Get(id); ok {
+	l, ok = g.leases.Get(id)
+	if ok {
 		keys = g.leases.Keys(id)
 	}
 	return l, keys, ok
@@ -149,28 +163,28 @@ func (r *metadataReader) Lease(id lease.ID) (l lease.Lease, keys []string, ok bo
 
 // LookUpLease returns a lease without its keys, and whether the lease exists.
 func (r *metadataReader) LookUpLease(id lease.ID) (lease.Lease, bool) {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	return g.leases.Get(id)
 }
 
 // Leases returns all leases, sorted by ID.
 func (r *metadataReader) Leases() []lease.Lease {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	return g.leases.List()
 }
 
 // LeaseCount returns the number of leases.
 func (r *metadataReader) LeaseCount() int {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	return g.leases.Len()
 }
 
 // LeaseKeyCount returns the number of keys attached to a lease.
 func (r *metadataReader) LeaseKeyCount(id lease.ID) int {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	return g.leases.KeyCount(id)
 }

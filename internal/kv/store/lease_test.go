@@ -36,9 +36,9 @@ func leased(key string, id int64) *pb.PutRequest {
 	return &pb.PutRequest{Key: []byte(key), Value: []byte("v"), Lease: id}
 }
 
-// TestR19RevokeOfAnOldLeaderIsRejected checks that a leader's commands apply only in its own term.
+// TestRevokeOfAnOldLeaderIsRejected checks that a leader's commands apply only in its own term.
 // A client's revocation has no term.
-func TestR19RevokeOfAnOldLeaderIsRejected(t *testing.T) {
+func TestRevokeOfAnOldLeaderIsRejected(t *testing.T) {
 	s := mustCreate(t, testOptions(vfs.NewMem()))
 	defer mustClose(t, s)
 	mustApply(t, s, grant(1, 60), grant(2, 60), leased("a", 1))

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -37,7 +36,7 @@ type MemberChange struct {
 func EncodeMemberChange(c MemberChange) []byte {
 	b, err := json.Marshal(c)
 	if err != nil {
-		panic(err) // cannot happen: c contains only strings, numbers and booleans
+		panic(err) // only a time outside the years 0 to 9999 cannot be encoded
 	}
 	return b
 }
@@ -51,10 +50,9 @@ func DecodeMemberChange(b []byte) (MemberChange, error) {
 	}
 	if err := json.Unmarshal(b, &c); err != nil {
 		return MemberChange{}, fmt.Errorf("%w: cannot decode the membership change: %w",
-			ErrInvalidRequest,
-			err)
+			ErrInvalidRequest, err)
 	}
-	if a := c.Autopilot; a != nil && (!a.Action.Valid() || len(a.Replacement.Name) > maxNameBytes) {
+	if c.Autopilot != nil && !c.Autopilot.isValid() {
 		return MemberChange{}, ErrInvalidRequest
 	}
 	for _, m := range slices.Concat(c.New, c.Set) {
@@ -68,23 +66,22 @@ func DecodeMemberChange(b []byte) (MemberChange, error) {
 // CheckConfig implements group.StateMachine. It returns an error if the member table does not allow
 // the change.
 func (s *Store) CheckConfig(c *group.ConfigChange) error {
-	table := s.MemberTable()
+	current := s.MemberTable()
 	change, err := DecodeMemberChange(c.Change.Context)
 	if err != nil {
 		return err
 	}
 	if change.Lineage != "" {
 		return fmt.Errorf("%w: a membership change must not set a lineage ID; only "+
-			"--force-new-cluster does",
-			ErrInvalidRequest)
+			"--force-new-cluster does", ErrInvalidRequest)
 	}
 	if err := s.checkWitness(change.Witness); err != nil {
 		return err
 	}
-	if err := table.checkRows(c, change); err != nil {
+	if err := current.checkRows(c, change); err != nil {
 		return err
 	}
-	if err := table.checkURLs(c, change); err != nil {
+	if err := current.checkURLs(c, change); err != nil {
 		return err
 	}
 	for _, id := range c.Change.Add {
@@ -92,9 +89,17 @@ func (s *Store) CheckConfig(c *group.ConfigChange) error {
 			return ErrMemberNotLearner
 		}
 	}
-	if before, after := table.learners(c.Before, nil),
-		table.learners(c.Config, change.New); change.MaxLearners > 0 &&
-		after > change.MaxLearners && after > before {
+	return current.checkLearners(c, change)
+}
+
+// checkLearners enforces change.MaxLearners.
+func (t MemberTable) checkLearners(c *group.ConfigChange, change MemberChange) error {
+	before := t.learners(c.Before, nil)
+	after := t.learners(c.Config, change.New)
+	exceedsLimit := change.MaxLearners > 0 && after > change.MaxLearners
+	// A cluster that is above the limit, because that was lowered, must still be able to promote
+	// and remove members.
+	if exceedsLimit && after > before {
 		return ErrTooManyLearners
 	}
 	return nil
@@ -105,8 +110,8 @@ func (s *Store) CheckConfig(c *group.ConfigChange) error {
 func (t MemberTable) learners(c group.Configuration, added []Member) (n int) {
 	for _, id := range slices.Concat(c.Learners, c.LearnersNext) {
 		m, found := t.Lookup(id)
-		if i := slices.IndexFunc(added, func(m Member) bool { return m.ID == id }); !found &&
-			i >= 0 {
+		i := indexOfMember(added, id)
+		if !found && i >= 0 {
 			m = added[i]
 		}
 		if !m.AutoPromote {
@@ -129,19 +134,16 @@ func (t MemberTable) checkRows(c *group.ConfigChange, change MemberChange) error
 			return ErrMemberExists
 		case !isNew(m.ID):
 			return fmt.Errorf("%w: the membership change describes member %s but does not add it",
-				ErrInvalidRequest,
-				m.ID)
-		case slices.ContainsFunc(change.New[:i], func(o Member) bool { return o.ID == m.ID }):
+				ErrInvalidRequest, m.ID)
+		case containsMember(change.New[:i], m.ID):
 			return ErrMemberExists
-		case m.Replaces != 0 && slices.ContainsFunc(t.Rows, func(o Member) bool {
-			return o.Replaces == m.Replaces && !slices.Contains(c.Change.Remove, o.ID)
-		}):
+		case m.Replaces != 0 && t.hasReplacement(m.Replaces, c.Change.Remove):
 			return ErrMemberReplaced // two voters would end up replacing one
 		}
 	}
+	// Without a row, the other members would have no address for an added member.
 	for _, id := range c.Config.Members() {
-		if isNew(id) &&
-			!slices.ContainsFunc(change.New, func(m Member) bool { return m.ID == id }) {
+		if isNew(id) && !containsMember(change.New, id) {
 			if t.Removed(id) {
 				return ErrMemberRemoved
 			}
@@ -156,17 +158,27 @@ func (t MemberTable) checkRows(c *group.ConfigChange, change MemberChange) error
 	return nil
 }
 
+// hasReplacement reports whether a learner that is not in leaving replaces the given member.
+func (t MemberTable) hasReplacement(id group.MemberID, leaving []group.MemberID) bool {
+	return slices.ContainsFunc(t.Rows, func(m Member) bool {
+		return m.Replaces == id && !slices.Contains(leaving, m.ID)
+	})
+}
+
 // checkURLs checks that no two members share a peer URL. It ignores members that are being removed
 // or replaced.
 func (t MemberTable) checkURLs(c *group.ConfigChange, change MemberChange) error {
 	var replaced []group.MemberID
 	for _, m := range slices.Concat(change.New, t.Rows) {
-		replaced = append(replaced, m.Replaces)
+		if m.Replaces != 0 {
+			replaced = append(replaced, m.Replaces)
+		}
 	}
 	taken := make(map[string]group.MemberID)
 	for _, m := range t.Rows {
-		if slices.Contains(replaced, m.ID) || slices.Contains(c.Change.Remove, m.ID) ||
-			slices.ContainsFunc(change.Set, func(s Member) bool { return s.ID == m.ID }) {
+		isLeaving := slices.Contains(replaced, m.ID) || slices.Contains(c.Change.Remove, m.ID)
+		getsNewURLs := containsMember(change.Set, m.ID) // which are checked below
+		if isLeaving || getsNewURLs {
 			continue
 		}
 		for _, u := range m.PeerURLs {
@@ -175,49 +187,12 @@ func (t MemberTable) checkURLs(c *group.ConfigChange, change MemberChange) error
 	}
 	for _, m := range slices.Concat(change.New, change.Set) {
 		for _, u := range m.PeerURLs {
-			if other, ok := taken[u]; ok && other != m.ID {
+			owner, isTaken := taken[u]
+			if isTaken && owner != m.ID {
 				return ErrPeerURLExists
 			}
 			taken[u] = m.ID
 		}
 	}
 	return nil
-}
-
-// configure updates the table for a configuration change: it adds and updates members, sets their
-// learner status and records removed IDs. It reports whether the change resets the rolling hash.
-func (t *memberTable) configure(c *group.ConfigChange, at group.Index) (resetHash bool) {
-	now := t.load()
-	rows := slices.Clone(now.Rows)
-	// CheckConfig has already rejected a change that cannot be decoded.
-	change, _ := DecodeMemberChange(c.Change.Context)
-	for _, m := range change.New {
-		rows = withRow(rows, m)
-	}
-	for _, m := range change.Set {
-		if i := slices.IndexFunc(rows, func(r Member) bool { return r.ID == m.ID }); i >= 0 {
-			rows[i].PeerURLs, rows[i].AutoPromote = m.PeerURLs, m.AutoPromote
-		}
-	}
-	next := MemberTable{
-		ConfigIndex: at, Config: c.Config, Lineage: cmp.Or(change.Lineage, now.Lineage),
-		Witness: cmp.Or(change.Witness, now.Witness), removed: slices.Clone(now.removed),
-	}
-	for _, m := range rows {
-		m.IsLearner = slices.Contains(c.Config.Learners, m.ID)
-		if !m.IsLearner {
-			m.AutoPromote, m.Replaces = false, 0
-		}
-		if c.Config.Contains(m.ID) {
-			next.Rows = append(next.Rows, m)
-		}
-	}
-	for _, id := range c.Removed() {
-		if i, found := slices.BinarySearch(next.removed, id); !found {
-			next.removed = slices.Insert(next.removed, i, id)
-			t.removed = append(t.removed, id)
-		}
-	}
-	t.set(next)
-	return change.ResetHash
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// TestR23ChangesAreDecidedByTheTable checks that a membership change is validated at apply time,
+// TestChangesAreDecidedByTheTable checks that a membership change is validated at apply time,
 // against the member table as of that entry.
-func TestR23ChangesAreDecidedByTheTable(t *testing.T) {
+func TestChangesAreDecidedByTheTable(t *testing.T) {
 	s := mustCreate(t, testOptions(vfs.NewMem()))
 	defer mustClose(t, s)
 	row := func(id group.MemberID, urls ...string) Member { return Member{ID: id, PeerURLs: urls} }
@@ -153,9 +153,9 @@ func TestR23ChangesAreDecidedByTheTable(t *testing.T) {
 	}
 }
 
-// TestR24Admission checks that removed members, members with a different disk ID and unknown
-// members are rejected, except for an unknown member with a newer configuration.
-func TestR24Admission(t *testing.T) {
+// TestAdmissionByTheMemberTable checks that removed members, members with a different disk ID and
+// unknown members are rejected, except for an unknown member with a newer configuration.
+func TestAdmissionByTheMemberTable(t *testing.T) {
 	table := MemberTable{
 		Rows: []Member{{ID: 1, Disk: "a"}, {ID: 2}}, ConfigIndex: 7, removed: ids(3),
 	}

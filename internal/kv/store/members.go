@@ -2,15 +2,8 @@ package store
 
 import (
 	"cmp"
-	"encoding/binary"
-	"encoding/json"
-	"errors"
-	"fmt"
 	"slices"
 
-	"go.etcd.io/etcd/api/v3/membershippb"
-
-	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -41,7 +34,9 @@ func (m Member) IsManualLearner() bool { return m.IsLearner && !m.AutoPromote }
 // Pending reports whether the member was added and has never started. It may already have
 // the name under which it was added; starting publishes its Disk and its actual name.
 func (m Member) Pending() bool {
-	return m.Name == "" || m.IsLearner && m.Disk == "" && len(m.ClientURLs) == 0
+	hasPublished := m.Disk != "" || len(m.ClientURLs) > 0
+	isUnstartedLearner := m.IsLearner && !hasPublished
+	return m.Name == "" || isUnstartedLearner
 }
 
 // PublishedName returns the name that the etcd API reports, which is empty while the member is
@@ -74,9 +69,7 @@ type MemberTable struct {
 
 // Lookup returns the member with the given ID, and whether it exists.
 func (t MemberTable) Lookup(id group.MemberID) (Member, bool) {
-	i, found := slices.BinarySearchFunc(t.Rows, id, func(m Member, id group.MemberID) int {
-		return cmp.Compare(m.ID, id)
-	})
+	i, found := searchRows(t.Rows, id)
 	if !found {
 		return Member{}, false
 	}
@@ -105,21 +98,20 @@ func (t MemberTable) Admit(id group.MemberID, disk string, configIndex group.Ind
 	switch {
 	case !found && configIndex <= t.ConfigIndex:
 		return ErrMemberNotFound
-	case found && m.Disk != "" && disk != "" && m.Disk != disk:
+	case found && m.hasOtherDisk(disk):
 		return ErrMemberWiped
+	default:
+		return nil
 	}
-	return nil
+}
+
+// hasOtherDisk reports whether a peer that presents disk under the member's ID has lost the
+// member's data directory. An empty ID is unknown, and proves nothing.
+func (m Member) hasOtherDisk(disk string) bool {
+	return m.Disk != "" && disk != "" && m.Disk != disk
 }
 
 const (
-	metaPosition = "mposition" // an encoded group.Position
-	metaMembers  = "mmembers"  // the member table: a JSON array, sorted by ID
-	metaLineage  = "mlineage"  // MemberTable.Lineage, if it is not empty
-	// metaRemoved is a key prefix, followed by the 8-byte ID of a removed member. The value is the
-	// index of the entry that removed the member, as a varint.
-	metaRemoved = "mremoved/"
-	metaFormat  = "mformat" // one byte: formatVersion plus the feature level
-
 	// maxMemberURLs limits the number of peer URLs and of client URLs of a member. maxURLBytes
 	// limits the length of a URL, and maxNameBytes the length of a name or disk ID.
 	maxMemberURLs = 64
@@ -129,8 +121,9 @@ const (
 
 // check rejects a member whose ID is 0 or whose fields exceed the size limits.
 func (m Member) check() error {
-	if m.ID == 0 || len(m.Name) > maxNameBytes || len(m.Disk) > maxNameBytes ||
-		len(m.PeerURLs) > maxMemberURLs || len(m.ClientURLs) > maxMemberURLs {
+	hasLongName := len(m.Name) > maxNameBytes || len(m.Disk) > maxNameBytes
+	hasManyURLs := len(m.PeerURLs) > maxMemberURLs || len(m.ClientURLs) > maxMemberURLs
+	if m.ID == 0 || hasLongName || hasManyURLs {
 		return ErrInvalidRequest
 	}
 	for _, u := range slices.Concat(m.PeerURLs, m.ClientURLs) {
@@ -141,147 +134,18 @@ func (m Member) check() error {
 	return nil
 }
 
-// memberTable holds the MemberTable of an open database.
-type memberTable struct {
-	cell[MemberTable]
-	removed []group.MemberID // members removed by the current batch
-}
-
-func (t *memberTable) list() []Member { return t.value.Rows }
-
-// setConfigIndex updates the configuration index, which advances even if a change is rejected, and
-// reports whether it has moved. The table need not be written, because the position has it.
-func (t *memberTable) setConfigIndex(index group.Index) (moved bool) {
-	if t.value.ConfigIndex == index {
-		return false
-	}
-	next := t.load()
-	next.ConfigIndex = index
-	t.value = &next
-	return true
-}
-
-func (t *memberTable) forgetChanges() { t.changed, t.removed = false, nil }
-
-func (t *memberTable) write(b pebbledb.Batch) error {
-	now := t.load()
-	for _, id := range t.removed {
-		key := binary.BigEndian.AppendUint64([]byte(metaRemoved), uint64(id))
-		if err := b.Set(key, binary.AppendUvarint(nil, uint64(now.ConfigIndex))); err != nil {
-			return err
-		}
-	}
-	if now.Lineage != "" {
-		if err := b.Set([]byte(metaLineage), []byte(now.Lineage)); err != nil {
-			return err
-		}
-	}
-	if err := writeWitness(b, now.Witness); err != nil {
-		return err
-	}
-	return writeMembers(b, now.Rows)
-}
-
-func writeMembers(b pebbledb.Batch, rows []Member) error {
-	return writeJSON(b, metaMembers, "member table", rows)
-}
-
-func readMembers(db pebbledb.Reader) ([]Member, error) {
-	text, closer, err := db.Get([]byte(metaMembers))
-	if err != nil {
-		return nil, fmt.Errorf("failed to read the member table: %w", err)
-	}
-	defer closer.Close()
-	var rows []Member
-	if err := json.Unmarshal(text, &rows); err != nil {
-		return nil, fmt.Errorf("%w: member table: %w", ErrDamaged, err)
-	}
-	return rows, nil
-}
-
-func (t *memberTable) read(db pebbledb.Reader) error {
-	pos, err := readPosition(db)
-	if err != nil {
-		return err
-	}
-	table := &MemberTable{ConfigIndex: pos.ConfigIndex, Config: pos.Config}
-	if table.Rows, err = readMembers(db); err != nil {
-		return err
-	}
-	if table.Witness, err = readWitness(db); err != nil {
-		return err
-	}
-	lineage, closer, err := db.Get([]byte(metaLineage))
-	switch {
-	case err == nil:
-		table.Lineage = string(lineage)
-		_ = closer.Close()
-	case !errors.Is(err, pebbledb.ErrNotFound):
-		return fmt.Errorf("failed to read the lineage ID: %w", err)
-	}
-	it, err := db.NewIter(pebbledb.Bounds{
-		Lower: []byte(metaRemoved), Upper: []byte(metaRemoved[:len(metaRemoved)-1] + "0"),
-	})
-	if err != nil {
-		return err
-	}
-	for ok := it.First(); ok; ok = it.Next() {
-		id := it.Key()[len(metaRemoved):]
-		if len(id) != 8 {
-			return errors.Join(fmt.Errorf("%w: invalid key %q for a removed member",
-				ErrDamaged,
-				it.Key()), it.Close())
-		}
-		table.removed = append(table.removed, group.MemberID(binary.BigEndian.Uint64(id)))
-	}
-	if err := it.Close(); err != nil {
-		return fmt.Errorf("failed to read the removed members: %w", err)
-	}
-	t.value = table
-	return nil
-}
-
-// setAttributes records the name, client URLs and disk ID that a member has published.
-func (t *memberTable) setAttributes(
-	r *membershippb.ClusterMemberAttrSetRequest, disk string,
-) error {
-	now := t.load()
-	m, found := now.Lookup(group.MemberID(r.GetMember_ID()))
-	switch {
-	case !found:
-		return ErrMemberNotFound
-	case m.Disk != "" && disk != "" && m.Disk != disk:
-		return ErrMemberWiped
-	}
-	m.Name, m.ClientURLs, m.Disk = r.GetMemberAttributes().GetName(),
-		r.GetMemberAttributes().GetClientUrls(), cmp.Or(m.Disk, disk)
-	if err := m.check(); err != nil {
-		return err
-	}
-	now.Rows = withRow(now.Rows, m)
-	t.set(now)
-	return nil
-}
-
-// withRow returns a copy of rows in which m is inserted or replaced.
-func withRow(rows []Member, m Member) []Member {
-	out := slices.Clone(rows)
-	i, found := slices.BinarySearchFunc(out, m.ID, func(m Member, id group.MemberID) int {
+// searchRows is a binary search in members that are sorted by ID.
+func searchRows(rows []Member, id group.MemberID) (i int, found bool) {
+	return slices.BinarySearchFunc(rows, id, func(m Member, id group.MemberID) int {
 		return cmp.Compare(m.ID, id)
 	})
-	if found {
-		out[i] = m
-		return out
-	}
-	return slices.Insert(out, i, m)
 }
 
-// Members returns the members, sorted by ID. The caller must not modify the result.
-func (r *metadataReader) Members() []Member { return r.MemberTable().Rows }
+// indexOfMember returns the position of a member in an unsorted list, or -1.
+func indexOfMember(members []Member, id group.MemberID) int {
+	return slices.IndexFunc(members, func(m Member) bool { return m.ID == id })
+}
 
-// MemberTable returns the member table together with the matching Raft configuration.
-func (r *metadataReader) MemberTable() MemberTable {
-	g := r.db.generation()
-	defer r.db.release(g)
-	return g.tables().members.load()
+func containsMember(members []Member, id group.MemberID) bool {
+	return indexOfMember(members, id) >= 0
 }

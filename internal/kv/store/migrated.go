@@ -2,7 +2,6 @@ package store
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -23,33 +22,28 @@ const metaMigrated = "mtakenover"
 // its rolling hash, that is, whether the key metaMigrated exists.
 type hashResetRow struct{ cell[bool] }
 
+// write only deletes, because a batch can only end the wait. MarkMigrated creates the key.
 func (r *hashResetRow) write(b pebbledb.Batch) error {
 	return b.Delete([]byte(metaMigrated))
 }
 
 func (r *hashResetRow) read(db pebbledb.Reader) error {
-	_, closer, err := db.Get([]byte(metaMigrated))
-	r.value = new(err == nil)
-	if errors.Is(err, pebbledb.ErrNotFound) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("failed to read the etcd migration marker: %w", err)
-	}
-	return closer.Close()
+	_, found, err := readRecord(db, metaMigrated, "etcd migration marker")
+	r.value = &found
+	return err
 }
 
 // resetHash resets the rolling hash and clears the migration marker.
 func (a *applier) resetHash() {
 	a.ResetHash(binary.BigEndian.AppendUint64(nil, a.index))
 	a.hashReset.set(false)
-	a.passed = a.passed[:0]
+	a.passed = a.passed[:0] // these hashes are from before the reset, and may differ among members
 }
 
 // AwaitsHashReset reports whether the database was migrated from etcd and no MemberChange.ResetHash
 // has been applied since.
 func (r *metadataReader) AwaitsHashReset() bool {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	return g.tables().hashReset.load()
 }
@@ -67,32 +61,53 @@ type MigrationInfo struct {
 	Removed []group.MemberID
 }
 
-// MarkMigrated marks the database as migrated from etcd and stores o.
-func (i *Import) MarkMigrated(o MigrationInfo) error {
-	errs := []error{
-		i.batch.Set([]byte(metaMigrated), binary.AppendUvarint(nil, uint64(o.Index))),
+// MarkMigrated marks the database as migrated from etcd and stores info.
+func (i *Import) MarkMigrated(info MigrationInfo) error {
+	migratedAt := binary.AppendUvarint(nil, uint64(info.Index))
+	if err := i.batch.Set([]byte(metaMigrated), migratedAt); err != nil {
+		return err
 	}
-	if o.Version != "" {
-		v, err := ParseVersion(o.Version)
-		if err != nil {
-			return fmt.Errorf("cluster version: %w", err)
-		}
-		errs = append(errs, i.batch.Set([]byte(metaClusterVersion), []byte(v.String())))
+	if err := i.setClusterVersion(info.Version); err != nil {
+		return err
 	}
-	if len(o.Alarms) > 0 {
-		slices.SortFunc(o.Alarms, Alarm.compare)
-		var table alarmTable
-		table.set(slices.Compact(o.Alarms))
-		errs = append(errs, table.write(i.batch))
+	if err := i.setAlarms(info.Alarms); err != nil {
+		return err
 	}
-	if o.Downgrade.Enabled {
+	if info.Downgrade.Enabled {
 		var row downgradeRow
-		row.set(o.Downgrade)
-		errs = append(errs, row.write(i.batch))
+		row.set(info.Downgrade)
+		if err := row.write(i.batch); err != nil {
+			return err
+		}
 	}
-	for _, id := range o.Removed {
-		key := binary.BigEndian.AppendUint64([]byte(metaRemoved), uint64(id))
-		errs = append(errs, i.batch.Set(key, binary.AppendUvarint(nil, 0)))
+	removedAt := binary.AppendUvarint(nil, 0) // etcd does not record the index of a removal
+	for _, id := range info.Removed {
+		if err := i.batch.Set(removedKey(id), removedAt); err != nil {
+			return err
+		}
 	}
-	return errors.Join(errs...)
+	return nil
+}
+
+// setClusterVersion stores the cluster version, unless text is empty.
+func (i *Import) setClusterVersion(text string) error {
+	if text == "" {
+		return nil
+	}
+	v, err := ParseVersion(text)
+	if err != nil {
+		return fmt.Errorf("cluster version: %w", err)
+	}
+	return i.batch.Set([]byte(metaClusterVersion), []byte(v.String()))
+}
+
+// setAlarms stores the alarms, if there are any. They may be unsorted and contain duplicates.
+func (i *Import) setAlarms(alarms []Alarm) error {
+	if len(alarms) == 0 {
+		return nil
+	}
+	sorted := slices.SortedFunc(slices.Values(alarms), Alarm.compare)
+	var stored alarmTable
+	stored.set(slices.Compact(sorted))
+	return stored.write(i.batch)
 }

@@ -285,7 +285,8 @@ func (m *model) put(r *pb.PutRequest, revision int64) *pb.PutResponse {
 func (m *model) deleteRange(r *pb.DeleteRangeRequest, revision int64) *pb.DeleteRangeResponse {
 	resp := &pb.DeleteRangeResponse{}
 	for _, kv := range m.in(r.Key, r.RangeEnd, revision) {
-		if resp.Deleted++; r.PrevKv {
+		resp.Deleted++
+		if r.PrevKv {
 			resp.PrevKvs = append(resp.PrevKvs, kv)
 		}
 		m.changes = append(m.changes, change{revision, &mvccpb.KeyValue{Key: kv.Key}, true})
@@ -497,10 +498,10 @@ func (m *model) kept() (records int, sizeBytes int64) {
 	for i, c := range m.changes {
 		superseded := false
 		for _, later := range m.changes[i+1:] {
-			superseded = superseded || later.revision <= m.compacted &&
-				bytes.Equal(later.kv.Key, c.kv.Key)
+			superseded = superseded || (later.revision <= m.compacted &&
+				bytes.Equal(later.kv.Key, c.kv.Key))
 		}
-		if superseded || c.deletion && c.revision < m.compacted {
+		if superseded || (c.deletion && c.revision < m.compacted) {
 			continue
 		}
 		records++

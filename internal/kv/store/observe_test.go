@@ -25,7 +25,7 @@ type recorder struct {
 func (r *recorder) Recording() bool { return !r.disabled }
 
 func (r *recorder) Applied(revision int64, events []mvcc.Event, recorded bool) {
-	if recorded == r.disabled || r.disabled && len(events) > 0 {
+	if recorded == r.disabled || (r.disabled && len(events) > 0) {
 		panic(fmt.Sprintf("recorded is %v with %d events, but recording is disabled: %v", recorded,
 			len(events), r.disabled))
 	}
@@ -143,9 +143,9 @@ func checkHistory(t *testing.T, s *Store, obs []mvcc.Event, from int64, pieceByt
 	}
 }
 
-// TestR17HistoryBeginsAtTheCompactedRevision checks that the history includes the events at the
+// TestHistoryBeginsAtTheCompactedRevision checks that the history includes the events at the
 // compaction revision, including deletes, and nothing earlier.
-func TestR17HistoryBeginsAtTheCompactedRevision(t *testing.T) {
+func TestHistoryBeginsAtTheCompactedRevision(t *testing.T) {
 	s := mustCreate(t, testOptions(vfs.NewMem()))
 	defer mustClose(t, s)
 	mustApply(t, s, put("a", "1"), put("b", "1"), del("a"), put("b", "2")) // revisions 2 to 5
@@ -170,9 +170,9 @@ func TestR17HistoryBeginsAtTheCompactedRevision(t *testing.T) {
 	}
 }
 
-// TestR16ObserverIsNotifiedOfInstall checks that the observer is notified of a snapshot
+// TestObserverIsNotifiedOfInstall checks that the observer is notified of a snapshot
 // installation and receives the events after it.
-func TestR16ObserverIsNotifiedOfInstall(t *testing.T) {
+func TestObserverIsNotifiedOfInstall(t *testing.T) {
 	from, to := mustCreate(t, testOptions(vfs.NewMem())), mustCreate(t, testOptions(vfs.NewMem()))
 	defer mustClose(t, from)
 	defer mustClose(t, to)

@@ -7,11 +7,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
 const (
-	// compactionCategory is the category with which Pebble creates the output of a compaction.
-	compactionCategory vfs.DiskWriteCategory = "pebble-compaction"
 	// A paced compaction works for paceSlice, and then pauses pacePauseFactor times as long as it
 	// worked, but at most maxPacePause.
 	paceSlice       = 500 * time.Microsecond
@@ -30,12 +30,12 @@ const (
 // zero value is ready for concurrent use.
 type pacer struct {
 	mu        sync.Mutex
-	lastFlush time.Time
-	busy      bool // the write rate between the last two flushes exceeded maxPacedRate
-	queued    int  // flushes since the last compaction ended
-	waiters   int  // callers that wait for a compaction
+	lastFlush time.Time // when it ended
+	busy      bool      // the write rate between the last two flushes exceeded maxPacedRate
+	queued    int       // flushes since the last compaction ended
+	waiters   int       // callers that wait for a compaction
 
-	stopped atomic.Bool
+	stopped atomic.Bool // the database is being closed; see stop
 }
 
 func (p *pacer) flushEnded(flushedBytes uint64, now time.Time) {
@@ -58,14 +58,16 @@ func (p *pacer) addWaiters(n int) {
 	p.waiters += n
 }
 
-// stop cancels all compactions. Closing the database would otherwise wait seconds for them.
+// stop cancels each compaction at its next write to a pacedFile. Closing the database would
+// otherwise wait seconds for the compactions.
 func (p *pacer) stop() { p.stopped.Store(true) }
 
 // pauseAfter returns how long a compaction should pause after it has worked for the given time.
 func (p *pacer) pauseAfter(worked time.Duration) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.waiters > 0 || p.busy || p.queued >= maxPacedFlushes {
+	fallsBehind := p.busy || p.queued >= maxPacedFlushes
+	if p.waiters > 0 || fallsBehind {
 		return 0
 	}
 	return min(pacePauseFactor*worked, maxPacePause)
@@ -83,12 +85,13 @@ type pacedFS struct {
 // Create implements vfs.FS.
 func (fs *pacedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := fs.FS.Create(name, category)
-	if err != nil || category != compactionCategory {
+	if err != nil || category != pebbledb.CompactionCategory {
 		return f, err
 	}
 	return &pacedFile{File: f, fs: fs, resumed: fs.now()}, nil
 }
 
+// pacedFile is the output of a compaction. Pausing its writes pauses the compaction.
 type pacedFile struct {
 	vfs.File
 	fs      *pacedFS

@@ -26,12 +26,12 @@ func TestCompactionsArePaced(t *testing.T) {
 		before        func(*pacer)
 		worked, pause time.Duration
 	}{
-		"moderate load": {compactionCategory, flushes(2, time.Second), 1e6, 3e6},
-		"short work":    {compactionCategory, flushes(0, 0), paceSlice - 1, 0},
-		"long work":     {compactionCategory, flushes(0, 0), time.Second, maxPacePause},
+		"moderate load": {pebbledb.CompactionCategory, flushes(2, time.Second), 1e6, 3e6},
+		"short work":    {pebbledb.CompactionCategory, flushes(0, 0), paceSlice - 1, 0},
+		"long work":     {pebbledb.CompactionCategory, flushes(0, 0), time.Second, maxPacePause},
 		"flush":         {"pebble-memtable-flush", flushes(0, 0), 1e6, 0},
-		"heavy load":    {compactionCategory, flushes(2, time.Second/2), 1e6, 0},
-		"backlog":       {compactionCategory, flushes(maxPacedFlushes, time.Second), 1e6, 0},
+		"heavy load":    {pebbledb.CompactionCategory, flushes(2, time.Second/2), 1e6, 0},
+		"backlog":       {pebbledb.CompactionCategory, flushes(maxPacedFlushes, time.Second), 1e6, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			fs := &pacedFS{vfs.NewMem(), new(pacer), time.Now, time.Sleep}
@@ -50,14 +50,14 @@ func TestCompactionsArePaced(t *testing.T) {
 	}
 }
 
-// categoryFS records whether a file of compactionCategory was created.
+// categoryFS records whether a file of pebbledb.CompactionCategory was created.
 type categoryFS struct {
 	vfs.FS
 	seen atomic.Bool
 }
 
 func (fs *categoryFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	fs.seen.CompareAndSwap(false, category == compactionCategory)
+	fs.seen.CompareAndSwap(false, category == pebbledb.CompactionCategory)
 	return fs.FS.Create(name, category)
 }
 
@@ -72,7 +72,8 @@ func TestCompactionCategory(t *testing.T) {
 	}
 	err := pebbledb.Unwrap(s.current.db).Compact(t.Context(), []byte("a"), []byte("z"), false)
 	if err != nil || !fs.seen.Load() {
-		t.Errorf("the compaction created no file of category %q (%v)", compactionCategory, err)
+		t.Errorf("the compaction created no file of category %q (%v)",
+			pebbledb.CompactionCategory, err)
 	}
 }
 
@@ -106,7 +107,8 @@ func TestCloseCancelsCompaction(t *testing.T) {
 		want = dump(t, s)
 	}
 	<-paused
-	if mustClose(t, s); pauses.Load() != 1 {
+	mustClose(t, s)
+	if pauses.Load() != 1 {
 		t.Errorf("the compaction wrote %d more times after Close", pauses.Load()-1)
 	}
 	s = mustOpen(t, testOptions(opts.FS))

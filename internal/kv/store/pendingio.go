@@ -8,16 +8,16 @@ import (
 )
 
 // PendingIO returns how long the oldest file operation of the database has been in progress, or 0.
-// It distinguishes a disk that hangs from an Apply that has much to do. It is always 0
-// without Options.Now, and in a deterministic store.
+// It distinguishes a disk that hangs from an Apply that has much to do. It is always 0 without
+// Options.Now, and in a deterministic store.
 func (s *Store) PendingIO() time.Duration {
-	g := s.generation()
+	g := s.acquire()
 	defer s.release(g)
 	return g.monitor.io.oldest()
 }
 
-// maxTimedOperations limits the file operations that are timed at once. An operation beyond it is
-// younger than all of those, and the next one is timed as soon as one of them has ended.
+// maxTimedOperations limits the file operations that are timed at once. Further ones are not timed,
+// which does not hide a hanging disk: the older operations that occupy the slots show it.
 const maxTimedOperations = 64
 
 // pendingIO records when the file operations in progress began. It is safe for concurrent use, and
@@ -30,18 +30,21 @@ type pendingIO struct {
 
 // watch returns a file system whose operations p records. It must precede all other calls.
 func (p *pendingIO) watch(fs vfs.FS, now func() time.Time) vfs.FS {
-	p.now, p.epoch = now, now()
+	p.now = now
+	p.epoch = now()
 	return &timedFS{fs, p}
 }
 
-// begin records an operation, and returns the argument for end.
-func (p *pendingIO) begin() (slot int) {
-	began := int64(p.now().Sub(p.epoch)) | 1 // never 0
+// begin records an operation, and returns its slot for end. If no slot is free, it returns
+// maxTimedOperations, and the operation is not timed.
+func (p *pendingIO) begin() int {
+	began := int64(p.now().Sub(p.epoch)) | 1 // never 0, which marks a free slot
 	for slot := range p.began {
 		if p.began[slot].Load() != 0 {
-			continue
+			continue // a load is cheaper than a failed CompareAndSwap
 		}
-		if p.began[slot].CompareAndSwap(0, began) {
+		claimed := p.began[slot].CompareAndSwap(0, began)
+		if claimed {
 			return slot
 		}
 	}
@@ -64,8 +67,8 @@ func (p *pendingIO) oldest() (age time.Duration) {
 	return age
 }
 
-// timedFS records the operations that an open Pebble database needs to read, flush and
-// compact. Like pacedFS, it must be a pointer.
+// timedFS records the operations that an open Pebble database needs to read, flush and compact.
+// Like pacedFS, it must be a pointer.
 type timedFS struct {
 	vfs.FS
 	io *pendingIO
@@ -76,25 +79,29 @@ func (fs *timedFS) Unwrap() vfs.FS { return fs.FS }
 
 // Create implements vfs.FS.
 func (fs *timedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	defer fs.io.end(fs.io.begin())
+	slot := fs.io.begin()
+	defer fs.io.end(slot)
 	return fs.wrap(fs.FS.Create(name, category))
 }
 
 // Open implements vfs.FS.
 func (fs *timedFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	defer fs.io.end(fs.io.begin())
+	slot := fs.io.begin()
+	defer fs.io.end(slot)
 	return fs.wrap(fs.FS.Open(name, opts...))
 }
 
 // OpenDir implements vfs.FS.
 func (fs *timedFS) OpenDir(name string) (vfs.File, error) {
-	defer fs.io.end(fs.io.begin())
+	slot := fs.io.begin()
+	defer fs.io.end(slot)
 	return fs.wrap(fs.FS.OpenDir(name))
 }
 
 // Remove implements vfs.FS.
 func (fs *timedFS) Remove(name string) error {
-	defer fs.io.end(fs.io.begin())
+	slot := fs.io.begin()
+	defer fs.io.end(slot)
 	return fs.FS.Remove(name)
 }
 
@@ -113,42 +120,49 @@ type timedFile struct {
 
 // ReadAt implements vfs.File.
 func (f *timedFile) ReadAt(b []byte, offset int64) (int, error) {
-	defer f.io.end(f.io.begin())
+	slot := f.io.begin()
+	defer f.io.end(slot)
 	return f.File.ReadAt(b, offset)
 }
 
 // Prefetch implements vfs.File.
 func (f *timedFile) Prefetch(offset, length int64) error {
-	defer f.io.end(f.io.begin())
+	slot := f.io.begin()
+	defer f.io.end(slot)
 	return f.File.Prefetch(offset, length)
 }
 
 // Write implements vfs.File.
 func (f *timedFile) Write(b []byte) (int, error) {
-	defer f.io.end(f.io.begin())
+	slot := f.io.begin()
+	defer f.io.end(slot)
 	return f.File.Write(b)
 }
 
 // Sync implements vfs.File.
 func (f *timedFile) Sync() error {
-	defer f.io.end(f.io.begin())
+	slot := f.io.begin()
+	defer f.io.end(slot)
 	return f.File.Sync()
 }
 
 // SyncData implements vfs.File.
 func (f *timedFile) SyncData() error {
-	defer f.io.end(f.io.begin())
+	slot := f.io.begin()
+	defer f.io.end(slot)
 	return f.File.SyncData()
 }
 
 // SyncTo implements vfs.File.
 func (f *timedFile) SyncTo(length int64) (fullSync bool, err error) {
-	defer f.io.end(f.io.begin())
+	slot := f.io.begin()
+	defer f.io.end(slot)
 	return f.File.SyncTo(length)
 }
 
 // Close implements vfs.File.
 func (f *timedFile) Close() error {
-	defer f.io.end(f.io.begin())
+	slot := f.io.begin()
+	defer f.io.end(slot)
 	return f.File.Close()
 }

@@ -39,7 +39,8 @@ func TestProductionStorage(t *testing.T) {
 		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
 			r := newStorageRun(t, seed, reached)
 			defer func() { _, _ = r.store.Close(), r.peer.Close() }()
-			if reached["seeds"]++; seed%16 == 15 {
+			reached["seeds"]++
+			if seed%16 == 15 {
 				r.loadBulk()
 			}
 			for range 200 {
@@ -325,11 +326,13 @@ func (r *storageRun) compareTotals(s *Store) {
 // failed reports whether err is the expected result of corruption.
 func (r *storageRun) failed(err error, kind string) bool {
 	r.t.Helper()
-	if !r.corrupted || !errors.Is(err, ErrDamaged) {
+	// Each injected fault fails a read. Lost records mean that something has ignored that error.
+	if !r.corrupted || !errors.Is(err, ErrDamaged) || errors.Is(err, mvcc.ErrLostRecords) {
 		r.must(err)
 		return false
 	}
-	if r.reached[kind]++; !r.store.Damage().Encountered {
+	r.reached[kind]++
+	if !r.store.Damage().Encountered {
 		r.must(fmt.Errorf("the store has no record of: %w", err))
 	}
 	return true
@@ -412,7 +415,8 @@ func (r *storageRun) corrupt() {
 		!slices.Contains(live, path) {
 		return
 	}
-	if r.corrupted = true; r.rng.IntN(3) == 0 && r.unreadable.Load() == nil {
+	r.corrupted = true
+	if r.rng.IntN(3) == 0 && r.unreadable.Load() == nil {
 		r.unreadable.Store(&path)
 	} else {
 		_ = r.disk.FlipBit(path, r.rng.Int64N(8*info.Size())) // a compaction may have deleted it
@@ -445,7 +449,7 @@ func (r *storageRun) checkSalvage() {
 		r.must(err)
 		want := r.model.at(key, r.revision)
 		listed := slices.Contains(found.Doubtful, key) ||
-			got == nil && (found.Uncertain > 0 || slices.Contains(found.Lost, key))
+			(got == nil && (found.Uncertain > 0 || slices.Contains(found.Lost, key)))
 		if !samePair(got, want) && !listed {
 			r.must(fmt.Errorf("salvaged %.10q at revision %d instead of %d, without listing it",
 				key, got.GetModRevision(), want.GetModRevision()))

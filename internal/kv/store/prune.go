@@ -1,16 +1,11 @@
 package store
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"sync/atomic"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/chans"
-	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
 const (
@@ -30,11 +25,8 @@ const (
 	// pruneCheckInterval is the interval at which AwaitPruning checks for completion.
 	pruneCheckInterval = time.Millisecond
 	// reclaimDelay is how long after pruning the store checks that the disk space has been freed.
-	// Writes normally cause the flushes and merges that free it, but a quiet member has none.
+	// Writes cause the flushes and file compactions that free it, but a quiet member has none.
 	reclaimDelay = 10 * time.Second
-	// The check merges the tables only if they exceed the logical size by a quarter and by
-	// minWasteBytes.
-	minWasteBytes = 1 << 20
 )
 
 // PruneStep describes one step of the background removal of compacted revisions.
@@ -53,6 +45,7 @@ type PruneStep struct {
 type pruner struct {
 	db      *database
 	indexer *indexer
+	stager  *stager
 	due     chan struct{} // wakes run
 	awaited chan struct{} // ends a pause of run
 	// waiters counts the calls of AwaitPruning.
@@ -86,64 +79,130 @@ func (p *pruner) step(g *generation) (more bool) {
 // reported is the compaction revision at startup. The caller reads it, because a compaction can be
 // applied before this goroutine runs.
 func (p *pruner) run(reported int64) {
-	var reclaim <-chan time.Time
+	loop := pruneLoop{pruner: p, reported: reported}
 	for {
 		select {
-		case <-reclaim:
-			reclaim = nil
-			p.db.running.Go(p.reclaimWaste)
+		case <-loop.reclaim:
+			loop.reclaim = nil
+			p.db.running.Go(p.reclaimWaste) // it can take minutes, and must not delay pruning
 			continue
 		case <-p.due:
 		case <-p.db.stop:
 			return
 		}
-		start := time.Now()
-		p.prepareForPruning()
-		for more, removed := true, false; more; {
-			g := p.db.generation()
-			began, pruned := time.Now(), g.state.Counts().Pruned
-			g.monitor.pruning.Store(max(g.state.CompactRevision(), 0))
-			more = p.step(g)
-			took := time.Since(began)
-			compacted := g.state.CompactRevision()
-			step := PruneStep{Revisions: int(g.state.Counts().Pruned - pruned), Took: took}
-			if !more {
-				p.indexer.trigger(g) // pruning postpones mvcc.State.Spill
-			}
-			p.db.release(g)
-			if g.damage.halted.Load() != nil {
-				break
-			}
-			if removed = removed || step.Revisions > 0; removed && !more {
-				reclaim = time.After(reclaimDelay)
-			}
-			if !more && compacted != reported {
-				reported = compacted
-				p.db.opts.Logger.Info("finished scheduled compaction", "compact-revision",
-					compacted)
-				step.Compaction = time.Since(start)
-			}
-			if p.db.opts.Pruned != nil {
-				p.db.opts.Pruned(step)
-			}
-			pause := pauseAfterStep(took, time.Since(start))
-			if p.isUrgent() {
-				pause = minPrunePause
-			}
-			if p.waiters.Load() > 0 {
-				pause = min(pause, took)
-			}
-			select {
-			case <-time.After(pause):
-			case <-p.awaited:
-			case <-p.db.stop:
-				return
-			}
+		loop.pruneAll()
+		if p.db.isClosed() {
+			return
 		}
-		if p.reclaimAbandoned.Load() && !p.Pruning() { // a compaction may have begun in the pause
-			reclaim = time.After(0)
+		// A compaction may have begun in the last pause, and its pruning must come first.
+		if p.reclaimAbandoned.Load() && !p.Pruning() {
+			loop.reclaim = time.After(0) // the next iteration takes over from Reclaim
 		}
 	}
+}
+
+// pruneLoop is the state of the pruning goroutine.
+type pruneLoop struct {
+	*pruner
+	reported int64            // the last compaction revision whose completion was reported
+	reclaim  <-chan time.Time // fires when reclaimWaste is due; nil if that is not scheduled
+}
+
+// pruneProgress is the state of pruning after a step.
+type pruneProgress int
+
+const (
+	pruneContinues   pruneProgress = iota
+	pruneAwaitsSpace               // the key index must move to disk first, and does not fit
+	pruneDone
+	pruneHalted // by an error, until the database is replaced
+)
+
+// pruneAll alternates between steps and pauses, until no work remains, an error halts it, or the
+// store is closed.
+func (l *pruneLoop) pruneAll() {
+	start := time.Now()
+	l.prepareForPruning()
+	removedAny := false
+	for {
+		result := l.timedStep()
+		if result.progress == pruneHalted {
+			return
+		}
+		removedAny = removedAny || result.Revisions > 0
+		isDone := result.progress == pruneDone
+		if isDone && removedAny {
+			l.reclaim = time.After(reclaimDelay)
+		}
+		// Open and Install also wake the goroutine, without a new compaction.
+		if isDone && result.compacted != l.reported {
+			l.reported = result.compacted
+			l.db.opts.Logger.Info("finished scheduled compaction", "compact-revision", l.reported)
+			result.Compaction = time.Since(start)
+		}
+		if l.db.opts.Pruned != nil {
+			l.db.opts.Pruned(result.PruneStep)
+		}
+		select {
+		case <-time.After(l.choosePause(result.progress, result.Took, time.Since(start))):
+		case <-l.awaited:
+		case <-l.db.stop:
+			return
+		}
+		if isDone {
+			return
+		}
+	}
+}
+
+// pruneResult is the outcome of one step of the pruning goroutine.
+type pruneResult struct {
+	PruneStep
+	compacted int64 // the compaction revision after the step
+	progress  pruneProgress
+}
+
+// timedStep runs and measures one step. It acquires the database for that step only, so that
+// pruning does not keep one that a snapshot has replaced.
+func (p *pruner) timedStep() (result pruneResult) {
+	g := p.db.acquire()
+	defer p.db.release(g)
+	began := time.Now()
+	prunedBefore := g.state.Counts().Pruned
+	// Before the first compaction, the revision may be -1, but the monitor expects 0.
+	g.monitor.pruningRevision.Store(max(g.state.CompactRevision(), 0))
+	more := p.step(g)
+	result.Took = time.Since(began)
+	result.Revisions = int(g.state.Counts().Pruned - prunedBefore)
+	result.compacted = g.state.CompactRevision()
+	switch {
+	case g.damage.halted.Load() != nil:
+		result.progress = pruneHalted
+	case !more:
+		p.indexer.trigger(g) // pruning postpones the work on the disk index
+		result.progress = pruneDone
+	case g.state.PruneDenial() != nil:
+		p.indexer.trigger(g) // the indexer retries the denied work
+		result.progress = pruneAwaitsSpace
+	default:
+		result.progress = pruneContinues
+	}
+	return result
+}
+
+// choosePause returns the pause after a step. elapsed is the time since pruning began.
+func (p *pruner) choosePause(progress pruneProgress, took, elapsed time.Duration) time.Duration {
+	if progress == pruneAwaitsSpace {
+		return spaceRetryInterval
+	}
+	pause := pauseAfterStep(took, elapsed)
+	if p.isUrgent() {
+		pause = minPrunePause
+	}
+	if p.waiters.Load() > 0 {
+		return min(pause, took) // short, but writes can still run between two steps
+	}
+	return pause
 }
 
 func (p *pruner) isUrgent() bool {
@@ -156,146 +215,58 @@ func (p *pruner) isUrgent() bool {
 // revisions were compacted. The pauses shrink over time so that pruning keeps up with a high write
 // rate.
 func pauseAfterStep(took, elapsed time.Duration) time.Duration {
-	return max(min(prunePauseFactor*took, maxPrunePause)>>(elapsed/prunePauseHalfLife),
-		minPrunePause)
+	halvings := elapsed / prunePauseHalfLife
+	pause := min(prunePauseFactor*took, maxPrunePause)
+	return max(pause>>halvings, minPrunePause)
 }
 
 // Pruning reports whether compacted revisions are still being removed.
 func (p *pruner) Pruning() bool {
-	g := p.db.generation()
+	g := p.db.acquire()
 	defer p.db.release(g)
 	_, done := g.state.Pruned()
 	return !done
 }
 
 // AwaitPruning waits until the compacted revisions have been removed, so that no snapshot or export
-// contains them. Meanwhile, pruning runs without its long pauses.
+// contains them. Meanwhile, pruning runs without its long pauses. It returns
+// diskspace.ErrInsufficient if pruning has to wait for disk space.
 func (p *pruner) AwaitPruning(ctx context.Context) error {
 	p.waiters.Add(1)
 	defer p.waiters.Add(-1)
+	p.indexer.retry() // an earlier denial must not be returned if space has been freed since
 	chans.Signal(p.awaited)
-	check := time.NewTicker(pruneCheckInterval)
-	defer check.Stop()
-	for p.Pruning() {
-		if err := p.db.damage.Load().halted.Load(); err != nil {
-			return *err
+	return p.await(ctx, func() (done bool, err error) {
+		g := p.db.acquire()
+		defer p.db.release(g)
+		_, done = g.state.Pruned()
+		if done {
+			return true, nil
+		}
+		if cause := g.damage.halted.Load(); cause != nil {
+			return false, *cause
+		}
+		return false, g.state.PruneDenial()
+	}, pruneCheckInterval)
+}
+
+// await polls until check is done or fails, ctx ends, or the store is closed.
+func (p *pruner) await(
+	ctx context.Context, check func() (done bool, err error), interval time.Duration,
+) error {
+	ticker := time.NewTicker(interval)
+	defer ticker.Stop()
+	for {
+		done, err := check()
+		if done || err != nil {
+			return err
 		}
 		select {
-		case <-check.C:
+		case <-ticker.C:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-p.db.stop:
 			return ErrClosed
 		}
-	}
-	return nil
-}
-
-// Reclaim is like AwaitPruning, and then rewrites the tables that still hold removed revisions. It
-// blocks neither reads nor writes. If ctx ends first, the work continues in the background.
-func (p *pruner) Reclaim(ctx context.Context) (err error) {
-	defer func() {
-		if err != nil && ctx.Err() != nil && !p.db.opts.Deterministic {
-			p.reclaimAbandoned.Store(true)
-			p.trigger(nil)
-		}
-	}()
-	if err := p.AwaitPruning(ctx); err != nil {
-		return err
-	}
-	g, err := p.db.acquireOpen()
-	if err != nil {
-		return err
-	}
-	defer p.db.endRead(g, &err)
-	g.monitor.pacer.addWaiters(1)
-	defer g.monitor.pacer.addWaiters(-1)
-	if err := p.purgeIndex(ctx, g); err != nil {
-		return err
-	}
-	from, to := mvcc.DerivedRecords()
-	return cmp.Or(p.mergeCompacted(ctx, g), p.merge(ctx, g, from, to))
-}
-
-// purgeIndex removes the compacted revisions from the disk index. If ctx ends first, the indexer
-// completes the merge.
-func (p *pruner) purgeIndex(ctx context.Context, g *generation) error {
-	defer p.indexer.trigger(g)
-	// Under constant writes, there is always more work, and soon another compaction.
-	for at := g.state.CompactRevision(); !p.db.isClosed(); {
-		more, err := g.state.Purge(at)
-		if err := cmp.Or(err, context.Cause(ctx)); !more || err != nil {
-			return err
-		}
-	}
-	return ErrClosed
-}
-
-// mergeCompacted merges the deletions of compacted revisions with the tables that hold them.
-func (p *pruner) mergeCompacted(ctx context.Context, g *generation) error {
-	revision := g.state.CompactRevision()
-	if revision <= 0 {
-		return nil
-	}
-	from, to := mvcc.RecordsUpTo(revision)
-	return p.merge(ctx, g, from, to)
-}
-
-// merge compacts a range of Pebble keys. The caller holds a reference to g. If ctx ends, only the
-// wait does. Close cancels the compaction, which could otherwise take minutes.
-func (p *pruner) merge(ctx context.Context, g *generation, from, to []byte) error {
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	p.db.mu.RLock()
-	if p.db.closed {
-		p.db.mu.RUnlock()
-		return ErrClosed
-	}
-	untilClose, cancel := context.WithCancel(context.Background())
-	result := make(chan error, 1)
-	g.refs.Add(1)
-	p.db.running.Go(func() {
-		defer cancel()
-		err := pebbledb.Unwrap(g.db).Compact(untilClose, from, to, false)
-		p.db.release(g)
-		result <- err
-	})
-	p.db.running.Go(func() {
-		select {
-		case <-p.db.stop:
-			cancel()
-		case <-untilClose.Done():
-		}
-	})
-	p.db.mu.RUnlock()
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case err := <-result:
-		switch {
-		case errors.Is(err, context.Canceled):
-			return ErrClosed
-		case err != nil:
-			return fmt.Errorf("failed to reclaim the space of compacted revisions: %w", err)
-		}
-		return nil
-	}
-}
-
-// reclaimWaste frees the space of pruned revisions if writes have not done so.
-func (p *pruner) reclaimWaste() {
-	g, err := p.db.acquireOpen()
-	if err != nil {
-		return // closed
-	}
-	defer p.db.release(g)
-	size := g.state.LogicalBytes()
-	if !p.reclaimAbandoned.Swap(false) &&
-		pebbledb.Unwrap(g.db).Metrics().Total().TablesSize <= size+size/4+minWasteBytes {
-		return
-	}
-	if err := p.mergeCompacted(context.Background(), g); err != nil && !p.db.isClosed() {
-		p.db.opts.Logger.Warn("failed to reclaim disk space", "error", err)
 	}
 }

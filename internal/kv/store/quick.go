@@ -32,11 +32,13 @@ func (s *Store) ApplyQuick(entries []group.Entry, pos group.Position) (bool, err
 			if n == maxQuickCommands {
 				return false, nil
 			}
+			// A Reader reuses its memory, so each command that waits for execution needs its own.
 			if n == len(s.decoded) {
 				s.decoded = append(s.decoded, decodedCommand{reader: command.NewReader()})
 			}
 			c := &s.decoded[n]
 			c.command, c.err = c.reader.Read(data)
+			// Rejecting an invalid command is cheap too.
 			if c.err == nil && !isQuick(c.command.Operation) {
 				return false, nil
 			}
@@ -46,18 +48,20 @@ func (s *Store) ApplyQuick(entries []group.Entry, pos group.Position) (bool, err
 	return true, s.apply(entries, pos, s.decoded[:n])
 }
 
+// mayWaitForDisk reports whether even a cheap command could wait for the disk: for a flush, for a
+// lookup in the disk index, or for a full key index to be written.
 func (s *Store) mayWaitForDisk() bool {
-	g := s.generation()
-	defer s.release(g)
 	if s.opts.Deterministic { // no other goroutine could wait instead
 		return false
 	}
+	g := s.acquire()
+	defer s.release(g)
 	return g.monitor.stall.mayWait() || g.state.UsesDiskIndex() || g.state.IsFull()
 }
 
 // isQuick reports whether an operation is cheap enough for the goroutine that sends heartbeats. A
 // request for few keys can still read or copy many megabytes of their values.
 func isQuick(o command.Operation) bool {
-	req, _ := o.Request().(proto.Message)
+	req, _ := o.Request().(proto.Message) // nil if the request is not a protobuf message
 	return o.IsQuick() && !MayHaveLargeResponse(req)
 }

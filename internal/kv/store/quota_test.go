@@ -197,8 +197,8 @@ func TestQuotasAgainstNaiveCount(t *testing.T) {
 			after := allKeys(t, free)
 			for _, q := range s.Quotas() {
 				was, is := countUsage(before, q.Prefix), countUsage(after, q.Prefix)
-				want = want || q.MaxKeys > 0 && is.Keys > max(was.Keys, q.MaxKeys) ||
-					q.MaxBytes > 0 && is.Bytes > max(was.Bytes, q.MaxBytes)
+				want = want || (q.MaxKeys > 0 && is.Keys > max(was.Keys, q.MaxKeys)) ||
+					(q.MaxBytes > 0 && is.Bytes > max(was.Bytes, q.MaxBytes))
 			}
 		}
 		if err := apply(t, s, req)[0].Err; errors.Is(err, ErrQuotaExceeded) != want {

@@ -41,11 +41,13 @@ func (t *quotaTable) trackUsage(w *mvcc.Writer) {
 func (a *applier) changeQuota(c *command.QuotaChange) (proto.Message, error) {
 	header := revisionHeader(a.Revision())
 	if c.Deletes() {
-		return asMessage(&keyspb.QuotaDeleteResponse{Header: header},
-			a.quotas.remove(c.Prefix, a.Writer, a.batch))
+		err := a.quotas.remove(c.Prefix, a.Writer, a.batch)
+		return asMessage(&keyspb.QuotaDeleteResponse{Header: header}, err)
 	}
 	limits := Quota{Prefix: c.Prefix, MaxKeys: c.MaxKeys, MaxBytes: c.MaxBytes}
-	if a.level.load() >= 2 && c.MaxBytes > 0 {
+	// A prefix may already be far above its new limit. Its objects must remain deletable, so
+	// allowsDeletion then measures from the current size.
+	if a.level.load() >= quotaDeletionLevel && c.MaxBytes > 0 {
 		if used := a.quotas.usageOf(c.Prefix, a.Writer).Bytes; used > c.MaxBytes {
 			limits.initialBytes = used
 		}
@@ -68,12 +70,14 @@ func (t *quotaTable) set(q Quota, w *mvcc.Writer) (Quota, error) {
 		}
 		row.Usage = w.Usage(mvcc.PrefixRange(q.Prefix))
 		t.setRows(slices.Insert(slices.Clone(t.rows), i, row))
-		t.trackUsage(w)
+		t.trackUsage(w) // the batch may have begun without quotas
 	}
 	row := t.rows[i]
-	row.MaxKeys, row.MaxBytes, row.initialBytes = q.MaxKeys, q.MaxBytes, q.initialBytes
+	row.MaxKeys = q.MaxKeys
+	row.MaxBytes = q.MaxBytes
+	row.initialBytes = q.initialBytes
 	t.markDirty(row)
-	w.Roll(row.key(), row.encode())
+	w.Roll(row.key(), row.encode()) // the rolling hash covers the quotas too
 	return row.Quota, nil
 }
 
@@ -92,6 +96,7 @@ func (t *quotaTable) highestID() (id int64) {
 	return id
 }
 
+// remove deletes the quota of a prefix.
 func (t *quotaTable) remove(prefix string, w *mvcc.Writer, b pebbledb.Batch) error {
 	i, found := t.search(prefix)
 	if !found {
@@ -99,6 +104,7 @@ func (t *quotaTable) remove(prefix string, w *mvcc.Writer, b pebbledb.Batch) err
 	}
 	row := t.rows[i]
 	t.setRows(slices.Delete(slices.Clone(t.rows), i, i+1))
+	// Otherwise, write would store the row again at the end of the batch.
 	t.dirty = slices.DeleteFunc(t.dirty, func(r *quotaRow) bool { return r == row })
 	w.Roll(row.key())
 	return fatal(b.Delete(row.key()))
@@ -116,17 +122,9 @@ func (s *Store) ImportQuotas(quotas []Quota) error {
 	defer batch.Close()
 	w := g.state.Begin(batch)
 	for _, q := range quotas {
-		c := command.QuotaChange{Prefix: q.Prefix, MaxKeys: q.MaxKeys, MaxBytes: q.MaxBytes}
-		if err = c.Check(); err == nil && (c.Deletes() || q.ID < 0) {
-			err = ErrInvalidQuota
-		}
-		if err == nil {
-			q.initialBytes = 0 // the database may be below feature level 2
-			_, err = g.quotas.set(q, w)
-		}
-		if err != nil {
-			return errors.Join(fmt.Errorf("failed to import the quota of prefix %.80q: %w",
-				q.Prefix, err), w.Abort())
+		if err := g.quotas.importQuota(q, w); err != nil {
+			err = fmt.Errorf("failed to import the quota of prefix %.80q: %w", q.Prefix, err)
+			return errors.Join(err, w.Abort())
 		}
 	}
 	if err := g.quotas.write(batch); err != nil {
@@ -137,4 +135,18 @@ func (s *Store) ImportQuotas(quotas []Quota) error {
 	}
 	g.quotas.publish()
 	return s.Flush()
+}
+
+// importQuota adds a quota from a backup, which is checked like a command.
+func (t *quotaTable) importQuota(q Quota, w *mvcc.Writer) error {
+	c := command.QuotaChange{Prefix: q.Prefix, MaxKeys: q.MaxKeys, MaxBytes: q.MaxBytes}
+	if err := c.Check(); err != nil {
+		return err
+	}
+	if c.Deletes() || q.ID < 0 {
+		return ErrInvalidQuota
+	}
+	q.initialBytes = 0 // the database may be below quotaDeletionLevel
+	_, err := t.set(q, w)
+	return err
 }

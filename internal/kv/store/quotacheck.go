@@ -53,6 +53,8 @@ func (a *applier) checkTxnQuota(req *pb.TxnRequest, path []bool) error {
 	// A valid transaction puts each key at most once, and never after deleting it. Every operation
 	// can therefore be measured against the state before the transaction. As in etcd, a nested
 	// transaction may delete a key that an earlier one has put; such a put has no net effect.
+	//
+	// Neither walk can fail, because its visitor returns no error.
 	var deletes []*pb.DeleteRangeRequest
 	_, _ = walk(req, path, func(op *pb.RequestOp) error {
 		if d := op.GetRequestDeleteRange(); d != nil {
@@ -74,55 +76,89 @@ func (a *applier) checkTxnQuota(req *pb.TxnRequest, path []bool) error {
 func (a *applier) addGrowth(r *pb.PutRequest) {
 	t := a.quotas
 	row := t.innermost(string(r.Key))
-	if row == nil || r.IgnoreValue {
+	if row == nil || r.IgnoreValue { // a put that keeps its value changes no usage
 		return
 	}
-	growth := mvcc.Usage{Keys: 1, Bytes: int64(len(r.Key) + len(r.Value))}.Sub(a.Usage(r.Key, nil))
+	written := mvcc.Usage{Keys: 1, Bytes: int64(len(r.Key) + len(r.Value))}
+	growth := written.Sub(a.Usage(r.Key, nil))
 	var deletionBytes int64
-	if a.level.load() >= 2 && preparesDeletion(r.Value, growth) {
+	if a.level.load() >= quotaDeletionLevel && preparesDeletion(r.Value, growth) {
 		deletionBytes = growth.Bytes
 	}
 	for ; row != nil; row = row.parent {
-		if !row.checked {
-			row.checked, t.checked = true, append(t.checked, row)
-			row.growth, row.deletionBytes = mvcc.Usage{}, 0
-		}
-		row.growth, row.deletionBytes = row.growth.Add(growth), row.deletionBytes+deletionBytes
+		t.markChecked(row)
+		row.growth = row.growth.Add(growth)
+		row.deletionBytes += deletionBytes
 	}
+}
+
+// markChecked adds a row to those that the current command affects. The first call for a command
+// discards the sums of an earlier one.
+func (t *quotaTable) markChecked(row *quotaRow) {
+	if row.isChecked {
+		return
+	}
+	row.isChecked = true
+	row.growth = mvcc.Usage{}
+	row.deletionBytes = 0
+	t.checked = append(t.checked, row)
 }
 
 // checkGrowth returns an error if the puts passed to addGrowth exceed a quota even after deletes.
-func (a *applier) checkGrowth(deletes []*pb.DeleteRangeRequest) (err error) {
+// It ends the check of the current command.
+func (a *applier) checkGrowth(deletes []*pb.DeleteRangeRequest) error {
 	t := a.quotas
+	defer t.clearChecked() // also after a rejection
 	for _, row := range t.checked {
-		row.checked = false
-		if err != nil || row.exceededBy(row.growth) == nil {
-			continue
-		}
-		growth := row.growth.Sub(a.freedBy(deletes, row.Prefix))
-		if e := row.exceededBy(growth); e != nil && !row.allowsDeletion(growth) {
-			row.Rejected++
-			row.RejectedGrowth = growth
-			t.markDirty(row)
-			err = e
-			if key, end := mvcc.PrefixRange(row.Prefix); a.auth.State().ReadKeys(a.caller, key,
-				end) != nil {
-				err = ErrQuotaExceeded
-			}
+		if err := a.checkRow(row, deletes); err != nil {
+			return err
 		}
 	}
 	for _, row := range t.checked {
-		if err == nil && (row.growth.Keys > 0 || row.growth.Bytes > 0) &&
-			row.exceededBy(row.growth) == nil {
-			row.RejectedGrowth = mvcc.Usage{}
+		grows := row.growth.Keys > 0 || row.growth.Bytes > 0
+		if grows && row.exceededBy(row.growth) == nil {
+			row.RejectedGrowth = mvcc.Usage{} // the quota accepts writes again
 		}
 	}
-	t.checked = t.checked[:0]
-	return err
+	return nil
 }
 
+// clearChecked undoes markChecked for all rows.
+func (t *quotaTable) clearChecked() {
+	for _, row := range t.checked {
+		row.isChecked = false
+	}
+	t.checked = t.checked[:0]
+}
+
+// checkRow checks the current command against one quota, and records a rejection.
+func (a *applier) checkRow(row *quotaRow, deletes []*pb.DeleteRangeRequest) error {
+	// Measuring the deletes visits all of their keys, so it is avoided if the puts fit anyway.
+	if row.exceededBy(row.growth) == nil {
+		return nil
+	}
+	growth := row.growth.Sub(a.freedBy(deletes, row.Prefix))
+	exceeded := row.exceededBy(growth)
+	if exceeded == nil || row.allowsDeletion(growth) {
+		return nil
+	}
+	row.Rejected++
+	row.RejectedGrowth = growth
+	a.quotas.markDirty(row) // so that both are published
+	// The details would reveal the usage of keys that the caller may not read.
+	key, end := mvcc.PrefixRange(row.Prefix)
+	mayReadPrefix := a.auth.State().ReadKeys(a.caller, key, end) == nil
+	if !mayReadPrefix {
+		return ErrQuotaExceeded
+	}
+	return exceeded
+}
+
+// exceededBy returns the limit that the growth would exceed, or nil. A limit counts only if its
+// own measure grows, so that a prefix above the limit can still shrink.
 func (q *Quota) exceededBy(growth mvcc.Usage) *QuotaError {
-	switch after := q.Usage.Add(growth); {
+	after := q.Usage.Add(growth)
+	switch {
 	case growth.Keys > 0 && q.MaxKeys > 0 && after.Keys > q.MaxKeys:
 		return &QuotaError{q.Prefix, "keys", q.MaxKeys, after.Keys}
 	case growth.Bytes > 0 && q.MaxBytes > 0 && after.Bytes > q.MaxBytes:
@@ -132,30 +168,42 @@ func (q *Quota) exceededBy(growth mvcc.Usage) *QuotaError {
 }
 
 // freedBy returns the usage of the keys with a prefix that the deletes remove. The deleted ranges
-// may overlap, so it visits them in order and skips the part that it has already counted.
+// may overlap, so it sorts deletes in place, and skips the part that it has already counted.
 func (a *applier) freedBy(deletes []*pb.DeleteRangeRequest, prefix string) (freed mvcc.Usage) {
-	slices.SortFunc(deletes, func(a, b *pb.DeleteRangeRequest) int {
-		return bytes.Compare(a.Key, b.Key)
+	slices.SortFunc(deletes, func(x, y *pb.DeleteRangeRequest) int {
+		return bytes.Compare(x.Key, y.Key)
 	})
-	unbounded := func(end []byte) bool { return string(end) == "\x00" }
 	next, prefixEnd := mvcc.PrefixRange(prefix) // keys before next are not counted
 	for _, d := range deletes {
 		end := d.RangeEnd
-		if len(end) == 0 {
-			end = append(slices.Clip(d.Key), 0)
+		if len(end) == 0 { // a single key
+			end = keyAfter(d.Key)
 		}
-		if unbounded(end) || !unbounded(prefixEnd) && bytes.Compare(end, prefixEnd) > 0 {
-			end = prefixEnd
-		}
+		end = lowerEnd(end, prefixEnd)
 		if bytes.Compare(d.Key, next) > 0 {
 			next = d.Key
 		}
-		if unbounded(end) {
+		if isUnbounded(end) { // the later deletes can add nothing
 			return freed.Add(a.Usage(next, end))
 		}
 		if bytes.Compare(next, end) < 0 {
-			freed, next = freed.Add(a.Usage(next, end)), end
+			freed = freed.Add(a.Usage(next, end))
+			next = end
 		}
 	}
 	return freed
+}
+
+// isUnbounded reports whether the end of a range is etcd's notation for all keys from its start.
+func isUnbounded(end []byte) bool { return string(end) == "\x00" }
+
+// lowerEnd returns the lower of two ends of ranges.
+func lowerEnd(a, b []byte) []byte {
+	switch {
+	case isUnbounded(a):
+		return b
+	case isUnbounded(b) || bytes.Compare(a, b) <= 0:
+		return a
+	}
+	return b
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/internal/util/varint"
 )
@@ -18,10 +19,11 @@ const (
 	// metaQuota is a key prefix, followed by the prefix of a quota. The value is five varints: the
 	// ID, the two limits, and the number and size of the keys. A sixth holds Quota.initialBytes,
 	// unless that is 0. The usage is stored because counting it would visit every key.
-	metaQuota    = "mquota/"
-	metaQuotaEnd = "mquota0"
+	metaQuota = "mquota/"
 	// MaxQuotas limits the number of prefix quotas.
 	MaxQuotas = 1024
+	// maxRecountedKeys limits the cost of quotaTable.assertUsage.
+	maxRecountedKeys = 1000
 )
 
 // Quota is a limit on the keys under a prefix, together with their usage.
@@ -39,7 +41,7 @@ type Quota struct {
 	// has increased the usage since. It is not replicated.
 	RejectedGrowth mvcc.Usage
 	// initialBytes is the size of the keys when the limits were set, if it was above MaxBytes. It
-	// is 0 before feature level 2.
+	// is 0 before quotaDeletionLevel.
 	initialBytes int64
 }
 
@@ -61,15 +63,15 @@ func (q *Quota) encode() (b []byte) {
 
 func decodeQuota(key, value []byte) (Quota, error) {
 	d := varint.Decoder{Rest: value}
-	q := Quota{
-		Prefix: string(key[len(metaQuota):]), ID: int64(d.Uint()), MaxKeys: int64(d.Uint()),
-		MaxBytes: int64(d.Uint()), Usage: mvcc.Usage{Keys: int64(d.Uint()), Bytes: int64(d.Uint())},
+	q := Quota{Prefix: string(key[len(metaQuota):])}
+	for _, field := range [...]*int64{&q.ID, &q.MaxKeys, &q.MaxBytes, &q.Keys, &q.Bytes} {
+		*field = int64(d.Uint())
 	}
 	if len(d.Rest) > 0 {
 		q.initialBytes = int64(d.Uint())
 	}
-	if !d.Done() || min(q.ID, q.MaxKeys, q.MaxBytes, q.Keys, q.Bytes, q.initialBytes) < 0 ||
-		len(q.Prefix) > command.MaxQuotaPrefixBytes {
+	isNegative := min(q.ID, q.MaxKeys, q.MaxBytes, q.Keys, q.Bytes, q.initialBytes) < 0
+	if !d.Done() || isNegative || len(q.Prefix) > command.MaxQuotaPrefixBytes {
 		return Quota{}, fmt.Errorf("%w: invalid record %.80q", ErrDamaged, key)
 	}
 	return q, nil
@@ -78,19 +80,21 @@ func decodeQuota(key, value []byte) (Quota, error) {
 // quotaRow is a quota in a quotaTable.
 type quotaRow struct {
 	Quota
-	parent *quotaRow // the quota with the longest proper prefix of Prefix, or nil
-	dirty  bool      // the row is in quotaTable.dirty
-	// growth is the sum of the changes that the current command would make; see quotaCheck.
+	parent  *quotaRow // the quota with the longest proper prefix of Prefix, or nil
+	isDirty bool      // the row is in quotaTable.dirty
+	// growth is the sum of the changes that the current command would make; see addGrowth.
 	growth mvcc.Usage
 	// deletionBytes is the part of growth.Bytes that prepares deletions; see preparesDeletion.
 	deletionBytes int64
-	checked       bool // the row is in quotaTable.checked
+	isChecked     bool // the row is in quotaTable.checked
 
 	published Quota // as of the last batch; guarded by quotaTable.mu
 }
 
 // quotaTable holds the prefix quotas of an open database. Only the apply goroutine may use it,
 // except for list.
+//
+// Invariant: between two commands, the Usage of each row is that of the keys with its prefix.
 type quotaTable struct {
 	rows     []*quotaRow // sorted by prefix; replaced as a whole when a row is added or removed
 	dirty    []*quotaRow // changed by the current batch
@@ -102,21 +106,20 @@ type quotaTable struct {
 }
 
 func readQuotas(db pebbledb.Reader) (*quotaTable, error) {
-	it, err := db.NewIter(pebbledb.Bounds{
-		Lower: []byte(metaQuota), Upper: []byte(metaQuotaEnd),
-	})
+	it, err := db.NewIter(withPrefix(metaQuota))
 	if err != nil {
 		return nil, err
 	}
 	var rows []*quotaRow
 	for ok := it.First(); ok; ok = it.Next() {
-		value, err1 := it.ValueAndErr()
-		q, err2 := decodeQuota(it.Key(), value)
 		if len(rows) == MaxQuotas {
-			err2 = fmt.Errorf("%w: there are more than %d quotas", ErrDamaged, MaxQuotas)
+			tooMany := fmt.Errorf("%w: there are more than %d quotas", ErrDamaged, MaxQuotas)
+			return nil, errors.Join(tooMany, it.Close())
 		}
-		if err1 != nil || err2 != nil {
-			return nil, errors.Join(err1, err2, it.Close())
+		value, readErr := it.ValueAndErr()
+		q, decodeErr := decodeQuota(it.Key(), value)
+		if readErr != nil || decodeErr != nil {
+			return nil, errors.Join(readErr, decodeErr, it.Close())
 		}
 		rows = append(rows, &quotaRow{Quota: q, published: q})
 	}
@@ -129,16 +132,23 @@ func readQuotas(db pebbledb.Reader) (*quotaTable, error) {
 	return t, nil
 }
 
-// setRows replaces the rows and links each to its parent.
+// setRows replaces the rows, which must be sorted, and links each to its parent. The parent is the
+// previous row or one of its ancestors, for the reason that innermost gives.
 func (t *quotaTable) setRows(rows []*quotaRow) {
 	var previous *quotaRow
 	for _, row := range rows {
-		row.parent, previous = previous.covering(row.Prefix), row
+		if assert.Enabled() && previous != nil {
+			assert.That(previous.Prefix < row.Prefix, "the quotas ascend, but %q follows %q",
+				row.Prefix, previous.Prefix)
+		}
+		row.parent = previous.covering(row.Prefix)
+		previous = row
 	}
-	t.rows, t.reshaped = rows, true
+	t.rows = rows
+	t.reshaped = true
 }
 
-// covering returns the first of r and its ancestors whose prefix covers key, or nil.
+// covering returns the first of r and its ancestors whose prefix covers key, or nil. r may be nil.
 func (r *quotaRow) covering(key string) *quotaRow {
 	for r != nil && !strings.HasPrefix(key, r.Prefix) {
 		r = r.parent
@@ -156,7 +166,8 @@ func (t *quotaTable) search(prefix string) (i int, found bool) {
 // quotas that cover key. Every string between a prefix and a key that has it also has that prefix,
 // so the result is the last row that sorts before key, or an ancestor of that row.
 func (t *quotaTable) innermost(key string) *quotaRow {
-	switch i, found := t.search(key); {
+	i, found := t.search(key)
+	switch {
 	case found:
 		return t.rows[i]
 	case i > 0:
@@ -177,30 +188,52 @@ func (t *quotaTable) add(key string, change mvcc.Usage) {
 }
 
 func (t *quotaTable) markDirty(row *quotaRow) {
-	if !row.dirty {
-		row.dirty, t.dirty = true, append(t.dirty, row)
+	if !row.isDirty {
+		row.isDirty = true
+		t.dirty = append(t.dirty, row)
+	}
+}
+
+// assertUsage recounts the keys of the rows that the batch has changed. The usage is otherwise
+// only adjusted, so an error would persist.
+func (t *quotaTable) assertUsage(w *mvcc.Writer) {
+	for _, row := range t.dirty {
+		if row.Keys > maxRecountedKeys {
+			continue
+		}
+		counted := w.Usage(mvcc.PrefixRange(row.Prefix))
+		if w.Err() != nil {
+			return // a failed read leaves the count incomplete, and fails the batch
+		}
+		assert.That(row.Usage == counted,
+			"the usage %+v of prefix %q is that of its keys, %+v", row.Usage, row.Prefix, counted)
 	}
 }
 
 // write adds the changed rows to the batch.
-func (t *quotaTable) write(b pebbledb.Batch) (err error) {
+func (t *quotaTable) write(b pebbledb.Batch) error {
 	for _, row := range t.dirty {
-		err = errors.Join(err, b.Set(row.key(), row.encode()))
+		if err := b.Set(row.key(), row.encode()); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // publish makes the changes of a batch visible to list.
 func (t *quotaTable) publish() {
 	if len(t.dirty) == 0 && !t.reshaped {
-		return
+		return // most batches need no lock
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, row := range t.dirty {
-		row.published, row.dirty = row.Quota, false
+		row.published = row.Quota
+		row.isDirty = false
 	}
-	t.published, t.dirty, t.reshaped = t.rows, t.dirty[:0], false
+	t.published = t.rows
+	t.dirty = t.dirty[:0]
+	t.reshaped = false
 }
 
 // list returns the quotas, sorted by prefix. It is safe for concurrent use.
@@ -215,7 +248,7 @@ func (t *quotaTable) list() (all []Quota) {
 
 // Quotas returns the prefix quotas as of this member's applied index, sorted by prefix.
 func (r *metadataReader) Quotas() []Quota {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	return g.quotas.list()
 }

@@ -2,14 +2,10 @@ package store
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
@@ -17,7 +13,8 @@ import (
 const (
 	// rangeStreamChunkBytes is the target size of one RangeStream message. grpc-go clears a buffer
 	// of 1 MiB for every received message above 32 KiB, so larger messages save the client time.
-	// With one more pod, a message still fits into the write buffer of the gRPC server.
+	// A message that exceeds the target by the size of a Kubernetes pod still fits into the write
+	// buffer of the gRPC server.
 	rangeStreamChunkBytes = 224 << 10
 	// maxHashes limits the number of concurrent HashAt calls, because each reads the whole
 	// database.
@@ -25,6 +22,10 @@ const (
 )
 
 // keyReader reads keys, their history and their statistics. It is safe for concurrent use.
+//
+// A read of keys that may use the disk ends with endRead, which rejects a database that has
+// failed, because a failed Apply leaves a part of its entry in the key index, and may do so during
+// the read. The counters and sizes remain available, so that a failed member reports its status.
 type keyReader struct {
 	db      *database
 	hashing chan struct{} // semaphore for HashAt
@@ -57,10 +58,12 @@ func (r *keyReader) RangeInMemory(req *pb.RangeRequest) *pb.RangeResponse {
 		return nil
 	}
 	defer r.db.release(g)
-	if res := g.state.RangeInMemory(req); res != nil && g.damage.failed() == nil {
-		return rangeResponse(res)
+	res := g.state.RangeInMemory(req)
+	// The check follows the read, as in endRead. Range then reports the failure.
+	if res == nil || g.damage.failed() != nil {
+		return nil
 	}
-	return nil
+	return rangeResponse(res)
 }
 
 // RangeStream is like Range, but sends the keys in chunks, all from the same revision. Only the
@@ -75,6 +78,7 @@ func (r *keyReader) RangeStream(
 	defer r.db.endRead(g, &err)
 	return g.state.Stream(ctx, req, rangeStreamChunkBytes,
 		func(chunk *mvcc.Result, last bool) error {
+			// endRead would come too late for a chunk that has been sent.
 			if err := g.damage.failed(); err != nil {
 				return err
 			}
@@ -116,143 +120,6 @@ func (r *keyReader) Since(ctx context.Context, q mvcc.DiffRequest) (_ *mvcc.Diff
 	return g.state.Since(ctx, q)
 }
 
-// ReadTxn executes a read-only transaction. All of its operations see the same revision.
-func (r *keyReader) ReadTxn(
-	ctx context.Context, req *pb.TxnRequest,
-) (_ *pb.TxnResponse, err error) {
-	if !command.IsReadOnly(req) {
-		return nil, fmt.Errorf("%w: transaction is not read-only", ErrInvalidRequest)
-	}
-	g, err := r.db.acquireOpen()
-	if err != nil {
-		return nil, err
-	}
-	defer r.db.endRead(g, &err)
-	for {
-		budget.FromContext(ctx).Release()
-		v := &revisionView{ctx: ctx, state: g.state, revision: g.state.Revision()}
-		resp, err := v.txn(req)
-		if errors.Is(err, errCompactedDuringRead) {
-			continue
-		}
-		return resp, err
-	}
-}
-
-// errCompactedDuringRead means that the revision of a read-only transaction was compacted while the
-// transaction ran. ReadTxn then retries.
-var errCompactedDuringRead = errors.New("revision was compacted during the read")
-
-// revisionView reads the keys at a fixed revision.
-type revisionView struct {
-	ctx      context.Context
-	state    *mvcc.State
-	revision int64
-}
-
-// Each implements view. Values read by a compare are not part of the response, so they are not
-// charged to the memory budget.
-func (v *revisionView) Each(req *pb.RangeRequest, visit func(*mvccpb.KeyValue) bool) error {
-	req.Revision = v.revision
-	var err error
-	if len(req.RangeEnd) > 0 {
-		err = v.state.Each(v.ctx, req, visit)
-	} else if res, failed := v.state.Range(budget.NewContext(v.ctx, nil), req); failed != nil {
-		err = failed
-	} else if len(res.KVs) > 0 {
-		visit(res.KVs[0])
-	}
-	if errors.Is(err, ErrCompacted) {
-		return errCompactedDuringRead
-	}
-	return err
-}
-
-// reserve reserves memory for all range operations selected by path, before the first one runs.
-func (v *revisionView) reserve(req *pb.TxnRequest, path []bool) error {
-	memory := budget.FromContext(v.ctx)
-	if memory == nil {
-		return nil
-	}
-	var size int64
-	_, err := walk(req, path, func(op *pb.RequestOp) error {
-		if size += v.state.RangeBytes(op.GetRequestRange(), memory.Max()); size > memory.Max() {
-			return budget.ErrTooLarge
-		}
-		return context.Cause(v.ctx)
-	})
-	if err != nil {
-		return err
-	}
-	memory.Release() // release the memory used by the compares
-	return memory.Reserve(v.ctx, size)
-}
-
-func (v *revisionView) Range(req *pb.RangeRequest) (*mvcc.Result, error) {
-	requested := req.Revision
-	switch {
-	case requested > v.revision:
-		return nil, ErrFutureRev
-	case requested <= 0:
-		at := proto.Clone(req).(*pb.RangeRequest)
-		at.Revision = v.revision
-		res, err := v.state.Range(v.ctx, at)
-		if errors.Is(err, ErrCompacted) {
-			err = errCompactedDuringRead
-		}
-		if res != nil {
-			res.Revision = v.revision
-		}
-		return res, err
-	}
-	res, err := v.state.Range(v.ctx, req)
-	if res != nil {
-		res.Revision = v.revision
-	}
-	return res, err
-}
-
-func (v *revisionView) txn(req *pb.TxnRequest) (*pb.TxnResponse, error) {
-	path, err := selectBranches(v, req, nil)
-	if err != nil {
-		return nil, err
-	}
-	if err := v.reserve(req, path); err != nil {
-		return nil, err
-	}
-	resp, err := v.run(req, &path)
-	if err != nil {
-		return nil, err
-	}
-	resp.Header.Revision = v.revision
-	return resp, nil
-}
-
-func (v *revisionView) run(req *pb.TxnRequest, path *[]bool) (*pb.TxnResponse, error) {
-	resp := &pb.TxnResponse{Header: &pb.ResponseHeader{}, Succeeded: (*path)[0]}
-	*path = (*path)[1:]
-	for _, op := range branch(req, resp.Succeeded) {
-		if txn := op.GetRequestTxn(); txn != nil {
-			inner, err := v.run(txn, path)
-			if err != nil {
-				return nil, err
-			}
-			resp.Responses = append(resp.Responses, &pb.ResponseOp{
-				Response: &pb.ResponseOp_ResponseTxn{ResponseTxn: inner},
-			})
-			continue
-		}
-		res, err := v.Range(op.GetRequestRange())
-		if err != nil {
-			return nil, err
-		}
-		resp.Responses = append(resp.Responses, &pb.ResponseOp{
-			Response: &pb.ResponseOp_ResponseRange{ResponseRange: rangeResponse(res)},
-		})
-	}
-	return resp, nil
-}
-
 // Changes lists the changes of a range of keys; see mvcc.State.Changes.
 func (r *keyReader) Changes(
 	of mvcc.Selection, from, to int64, limit int,
@@ -289,14 +156,15 @@ func (r *keyReader) Previous(key []byte, revision int64) (_ *mvccpb.KeyValue, er
 
 // Revision returns the latest revision.
 func (r *keyReader) Revision() int64 {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	return g.state.Revision()
 }
 
-// CompactRevision returns the compaction revision, or -1 before the first compaction.
+// CompactRevision returns the compaction revision. Before the first compaction it is -1, or 0 in a
+// database that was imported.
 func (r *keyReader) CompactRevision() int64 {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	return g.state.CompactRevision()
 }
@@ -304,21 +172,21 @@ func (r *keyReader) CompactRevision() int64 {
 // LogicalBytes returns the total size of all readable revisions. It is the same on every member at
 // the same index.
 func (r *keyReader) LogicalBytes() int64 {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	return g.state.LogicalBytes()
 }
 
 // Keys returns the number of existing keys.
 func (r *keyReader) Keys() int {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	return g.state.Keys()
 }
 
 // Counts returns the operation counters. They restart from zero when a snapshot is installed.
 func (r *keyReader) Counts() mvcc.Counts {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	return g.state.Counts()
 }
@@ -326,7 +194,7 @@ func (r *keyReader) Counts() mvcc.Counts {
 // Hash returns the rolling hash of all changes. It is equal on all members at the same index
 // (invariant R30).
 func (r *keyReader) Hash() uint64 {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	return g.state.Hash()
 }
@@ -352,16 +220,17 @@ func (r *keyReader) HashAt(
 }
 
 // Deleted finds recently deleted keys; see mvcc.State.Deleted.
-func (r *keyReader) Deleted(q mvcc.DeletedRequest) (_ mvcc.DeletedKeys, err error) {
+func (r *keyReader) Deleted(q mvcc.DeletedRequest) (_ mvcc.DeletedPage, err error) {
 	g, err := r.db.acquireOpen()
 	if err != nil {
-		return mvcc.DeletedKeys{}, err
+		return mvcc.DeletedPage{}, err
 	}
 	defer r.db.endRead(g, &err)
 	return g.state.Deleted(q)
 }
 
-// SmallRangeBytes calls mvcc.State.SmallRangeBytes.
+// SmallRangeBytes estimates the memory of a range without disk access. ok is false if that is not
+// possible, or the size exceeds maxBytes; see mvcc.State.SmallRangeBytes.
 func (r *keyReader) SmallRangeBytes(key, end []byte, maxBytes int64) (size int64, ok bool) {
 	g, err := r.db.acquireDatabase()
 	if err != nil {
@@ -369,6 +238,25 @@ func (r *keyReader) SmallRangeBytes(key, end []byte, maxBytes int64) (size int64
 	}
 	defer r.db.release(g)
 	return g.state.SmallRangeBytes(key, end, maxBytes)
+}
+
+// SmallRangeBytesOnDisk is like SmallRangeBytes, but may read the disk index.
+func (r *keyReader) SmallRangeBytesOnDisk(
+	key, end []byte, maxBytes int64,
+) (size int64, ok bool) {
+	g, err := r.db.acquireDatabase()
+	if err != nil {
+		return 0, false
+	}
+	defer r.db.release(g)
+	return g.state.SmallRangeBytesOnDisk(key, end, maxBytes)
+}
+
+// UsesDiskIndex reports whether finding a key may need a disk read. It does not wait for the disk.
+func (r *keyReader) UsesDiskIndex() bool {
+	g := r.db.acquire()
+	defer r.db.release(g)
+	return g.state.UsesDiskIndex()
 }
 
 // SampleHistory samples the revisions that a compaction could discard; see mvcc.State.
@@ -383,18 +271,26 @@ func (r *keyReader) SampleHistory(n int) (keys []string, bytesEach int64, err er
 
 // HistoryBytes returns the logical size of the revisions that a compaction can discard.
 func (r *keyReader) HistoryBytes() int64 {
-	g := r.db.generation()
+	g := r.db.acquire()
 	defer r.db.release(g)
 	return g.state.HistoryBytes()
 }
 
 // RevisionKeeping returns the lowest revision whose compaction leaves at most keepBytes of history,
 // or 0 if no compaction would discard anything.
-func (r *keyReader) RevisionKeeping(keepBytes int64) (int64, error) {
+func (r *keyReader) RevisionKeeping(keepBytes int64) (_ int64, err error) {
 	g, err := r.db.acquireDatabase()
 	if err != nil {
 		return 0, err
 	}
-	defer r.db.release(g)
+	defer r.db.endRead(g, &err)
 	return g.state.RevisionKeeping(keepBytes)
 }
+
+// BaseBytes is the SizeBytes of an empty database. It is about the size of a new etcd database
+// file.
+const BaseBytes = 20 << 10
+
+// SizeBytes returns the size that counts toward the quota. It is the same on every member at the
+// same index. SizeBytes does not wait for writes.
+func (r *keyReader) SizeBytes() int64 { return BaseBytes + r.LogicalBytes() }

@@ -4,9 +4,8 @@ import (
 	"errors"
 	"io"
 	"io/fs"
-	"slices"
-	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/uncached"
@@ -28,37 +27,77 @@ func (s *scrubber) Recheck(repair func(group.Position, io.Reader) error) error {
 	if err != nil {
 		return err
 	}
-	d := g.damage
-	onlyIndex := s.isInDiskIndex(g, d.load().Err)
-	if !onlyIndex {
-		if err = s.verifyAgain(g); err != nil {
+	// The errors may be about different files, so each is verified and cleared separately.
+	records := []*atomic.Pointer[error]{&g.damage.read, &g.damage.halted, &g.damage.scrubbed}
+	for _, record := range records {
+		cause := record.Load()
+		if cause == nil || !isDamage(*cause) { // other errors can halt the background work too
+			continue
+		}
+		chosen, lasting := s.chooseRemedy(g, *cause)
+		switch chosen {
+		case needsPeer:
 			s.db.release(g)
-			return err
+			return lasting
+		case rebuildIndex:
+			return s.repairFromItself(g, repair)
+		case forgetError:
+			record.CompareAndSwap(cause, nil) // unless a scrub has recorded a newer error
 		}
 	}
-	if !onlyIndex && !g.placeholder && d.halted.Load() == nil {
-		d.scrubbed.Store(nil)
-		d.read.Store(nil)
-		g.monitor.stall.corruption.Store(nil)
-		s.db.release(g)
-		return nil
+	// A failed compaction is retried, and records its error again if that has not passed.
+	g.monitor.stall.corruption.Store(nil)
+	s.db.release(g)
+	return nil
+}
+
+// remedy is the way to recover from one recorded error.
+type remedy int
+
+const (
+	needsPeer    remedy = iota // the records are still corrupt or unreadable
+	forgetError                // the error has passed, and has left the key index intact
+	rebuildIndex               // the key index must be rebuilt from the records
+)
+
+// chooseRemedy returns the remedy for cause. The error is set if and only if that is needsPeer.
+func (s *scrubber) chooseRemedy(g *generation, cause error) (remedy, error) {
+	if s.isInDiskIndex(g, cause) {
+		return rebuildIndex, nil
 	}
+	if err := s.verifyAgain(g, cause); err != nil {
+		return needsPeer, err
+	}
+	// The file is readable again. But a placeholder has no key index, and work that has failed
+	// halfway has left the index ahead of the records.
+	if g.placeholder || g.damage.halted.Load() != nil {
+		return rebuildIndex, nil
+	}
+	return forgetError, nil
+}
+
+// repairFromItself passes a snapshot of g to repair. It takes over the caller's reference to g.
+func (s *scrubber) repairFromItself(
+	g *generation, repair func(group.Position, io.Reader) error,
+) error {
 	s.db.opts.Logger.Info("rebuilding the key index from a snapshot of this member's database")
-	view, err := s.ownView(g)
+	snapshot, err := s.ownView(g)
 	if err != nil {
 		return err
 	}
-	pos := view.Position()
+	pos := snapshot.Position()
+	g.damage.transient.Store(true)
+	defer g.damage.transient.Store(false)
+
 	r, w := io.Pipe()
 	var writer sync.WaitGroup
-	defer d.transient.Store(false)
-	defer writer.Wait()
-	defer r.Close()
-	d.transient.Store(true)
 	writer.Go(func() {
-		_, err := view.WriteTo(w)
-		w.CloseWithError(errors.Join(err, view.Close()))
+		_, writeErr := snapshot.WriteTo(w)
+		closeErr := snapshot.Close()
+		w.CloseWithError(errors.Join(writeErr, closeErr))
 	})
+	defer writer.Wait()
+	defer r.Close() // runs first, and unblocks the writer if repair has returned early
 	return repair(pos, r)
 }
 
@@ -72,42 +111,56 @@ func (s *scrubber) isInDiskIndex(g *generation, cause error) bool {
 	db := g.db
 	if g.placeholder {
 		var err error
-		if db, err = s.db.opts.openReadOnly(); err != nil {
-			return false
+		db, err = s.db.opts.openReadOnly()
+		if err != nil {
+			return false // without the manifest, the table may hold anything
 		}
 		defer db.Close()
 	}
-	tables, _ := tablesOf(s.db.opts, db, g.name) // never fails
-	return slices.ContainsFunc(tables, func(t table) bool {
-		return t.path == file.path &&
-			mvcc.IsDiskIndex(t.keys.First) && mvcc.IsDiskIndex(t.keys.Last)
-	})
+	t, live := findTable(s.db.opts, db, g.name, file.path)
+	return live && mvcc.IsDiskIndex(t.keys.First) && mvcc.IsDiskIndex(t.keys.Last)
 }
 
-// verifyAgain returns nil if the damage of g is a read error that no longer occurs. It begins with
-// the file that has failed, so that a bad sector does not cost a scrub for each attempt.
-func (s *scrubber) verifyAgain(g *generation) error {
-	cause := g.damage.load().Err
-	isSystemCall := errors.As(cause, new(interface{ Timeout() bool }))
-	if !isSystemCall || errors.Is(cause, fs.ErrNotExist) {
+// verifyAgain returns nil if cause is a read error that no longer occurs.
+func (s *scrubber) verifyAgain(g *generation, cause error) error {
+	// Neither a checksum mismatch nor a missing file passes by itself.
+	mayHavePassed := isSystemCallError(cause) && !errors.Is(cause, fs.ErrNotExist)
+	if !mayHavePassed {
 		return cause
 	}
-	file, named := errors.AsType[*fileError](cause)
-	if named && strings.HasSuffix(file.path, ".sst") {
-		err := verifyTable(&uncached.Reader{FS: s.db.opts.FS}, file.path)
-		// A compaction may have rewritten the table since.
-		tables, _ := tablesOf(s.db.opts, g.db, g.name) // never fails
-		live := slices.ContainsFunc(tables, func(t table) bool { return t.path == file.path })
-		if err != nil && (live || g.placeholder) {
+	if g.placeholder {
+		return s.verifyUnopened(cause)
+	}
+	path, isTable := failedTable(cause)
+	if !isTable {
+		return cause // only a scrub verifies the other files
+	}
+	err := verifyTable(&uncached.Reader{FS: s.db.opts.FS}, path)
+	if _, live := findTable(s.db.opts, g.db, g.name, path); !live {
+		return nil // a compaction has replaced the table
+	}
+	return err
+}
+
+// verifyUnopened verifies all files of a database that Open has failed to load, because Open has
+// stopped at the first error.
+func (s *scrubber) verifyUnopened(cause error) error {
+	// The table that has failed comes first, so that a bad sector does not cost a scrub each time.
+	if path, isTable := failedTable(cause); isTable {
+		if err := verifyTable(&uncached.Reader{FS: s.db.opts.FS}, path); err != nil {
 			return err
 		}
-	} else if !g.placeholder {
-		return cause // the next scrub checks the other files
 	}
-	if g.placeholder {
-		return ScrubClosed(s.db.opts, nil)
+	return ScrubClosed(s.db.opts, nil)
+}
+
+// failedTable returns the path of the table that cause names, if it names one.
+func failedTable(cause error) (path string, isTable bool) {
+	file, named := errors.AsType[*fileError](cause)
+	if !named || !isTableFile(file.path) {
+		return "", false
 	}
-	return nil
+	return file.path, true
 }
 
 // ownView is like viewOf, but opens the files that a placeholder stands in for.
@@ -120,6 +173,7 @@ func (s *scrubber) ownView(g *generation) (group.View, error) {
 	if err != nil {
 		return nil, err
 	}
+	// This generation is never current. The view holds its only reference, and closes it.
 	files := &generation{db: db, monitor: new(diskMonitor), damage: g.damage}
 	files.refs.Store(1)
 	s.db.open.add()

@@ -37,7 +37,8 @@ type Rejection struct {
 
 // appendRejection adds a command to the rejections of one batch.
 func appendRejection(all []Rejections, index group.Index, r Rejection) []Rejections {
-	if n := len(all); n == 0 || all[n-1].Index != index {
+	isFirstOfEntry := len(all) == 0 || all[len(all)-1].Index != index
+	if isFirstOfEntry {
 		all = append(all, Rejections{Index: index})
 	}
 	last := &all[len(all)-1]
@@ -52,7 +53,7 @@ func appendRejection(all []Rejections, index group.Index, r Rejection) []Rejecti
 // use.
 type rejectionLog struct {
 	mu sync.Mutex
-	// since is the first index that the log covers.
+	// since is the first index from which last is complete. It never decreases.
 	since group.Index
 	last  []Rejections // sorted by index
 }
@@ -62,16 +63,25 @@ func (r *rejectionLog) add(all []Rejections) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.last = append(r.last, all...)
+	// Trimming moves the whole list, so it waits until it can drop half.
 	if len(r.last) < 2*retainedRejections {
 		return
 	}
 	old := len(r.last) - retainedRejections
-	r.since = r.last[old-1].Index + 1
+	r.since = max(r.since, r.last[old-1].Index+1)
 	r.last = slices.Delete(r.last, 0, old)
 }
 
+// skipThrough records that the entries up to index were applied elsewhere: before Open, or in a
+// snapshot. Their absence from the log must not be read as a success.
+func (r *rejectionLog) skipThrough(index group.Index) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.since = max(r.since, index+1)
+}
+
 // Rejected returns the rejections of an applied entry. It returns false if the entry is too old,
-// for example because it was applied before Open.
+// or was applied before Open or as part of a snapshot.
 func (s *Store) Rejected(index group.Index) (Rejections, bool) {
 	r := &s.rejections
 	r.mu.Lock()

@@ -44,3 +44,23 @@ func TestRejected(t *testing.T) {
 		t.Errorf("the first entry is still retained after %d others", 2*retainedRejections)
 	}
 }
+
+// A member has not executed the entries that a snapshot covers, so it must not report that all of
+// their commands were applied.
+func TestRejectionsBeforeASnapshotAreUnknown(t *testing.T) {
+	leader := mustCreate(t, testOptions(vfs.NewMem()))
+	defer mustClose(t, leader)
+	follower := mustCreate(t, testOptions(vfs.NewMem()))
+	defer mustClose(t, follower)
+	apply(t, leader, &pb.PutRequest{Key: []byte("none"), IgnoreValue: true})
+	skipped := leader.Position().Index
+
+	transfer(t, leader, follower)
+	if got, known := follower.Rejected(skipped); known {
+		t.Errorf("an entry with a rejection is reported to have %d", got.Count)
+	}
+	mustApply(t, follower, put("k", "v"))
+	if _, known := follower.Rejected(skipped + 1); !known {
+		t.Error("the entry after the snapshot is unknown")
+	}
+}

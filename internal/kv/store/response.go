@@ -3,7 +3,6 @@ package store
 import (
 	"bytes"
 	"context"
-	"errors"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -36,15 +35,19 @@ func MayHaveLargeResponse(req proto.Message) bool {
 	return false
 }
 
-// countReads counts the values that both branches of a transaction load. An operation on a key
-// range counts as more than maxUnmeasuredReads.
+// countReads counts the values that both branches of a transaction load. An operation that returns
+// a key range, and a put that keeps its value, each count as more than maxUnmeasuredReads.
 func countReads(req *pb.TxnRequest) (n int) {
 	for _, ops := range [...][]*pb.RequestOp{req.Success, req.Failure} {
 		for _, op := range ops {
-			get, put, del := op.GetRequestRange(), op.GetRequestPut(), op.GetRequestDeleteRange()
+			get := op.GetRequestRange()
+			put := op.GetRequestPut()
+			del := op.GetRequestDeleteRange()
+			getsRange := len(get.GetRangeEnd()) > 0 && !get.CountOnly
+			returnsDeletedRange := len(del.GetRangeEnd()) > 0 && del.PrevKv
 			switch {
-			case len(get.GetRangeEnd()) > 0 && !get.CountOnly, put.GetIgnoreValue(),
-				len(del.GetRangeEnd()) > 0 && del.PrevKv:
+			// A put that keeps its value loads and copies it, however small the request is.
+			case getsRange, returnsDeletedRange, put.GetIgnoreValue():
 				n += maxUnmeasuredReads + 1
 			case get != nil, put.GetPrevKv(), del.GetPrevKv():
 				n++
@@ -77,7 +80,7 @@ func (r *keyReader) ReserveResponse(ctx context.Context, req proto.Message) erro
 		e.notePuts(req)
 		size = e.txn(req)
 	}
-	r.db.release(g)
+	r.db.release(g) // before Reserve, which may wait
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
@@ -95,17 +98,22 @@ type estimator struct {
 	puts     []writtenKey // sorted by key; later operations of the transaction may read them
 }
 
+// writtenKey is a put of the transaction. The index does not have it yet.
 type writtenKey struct {
 	key []byte
-	// total is the cumulative response memory of this key and all preceding keys.
-	total int64
+	// size is the response memory of this key, and total that of this key and all preceding keys.
+	size, total int64
 }
 
+// notePuts sets puts from all branches. With cumulative sizes, the puts in a range cost two binary
+// searches, and a transaction with many ranges and puts does not take quadratic time.
 func (e *estimator) notePuts(req *pb.TxnRequest) {
 	e.collectPuts(req)
 	slices.SortFunc(e.puts, func(a, b writtenKey) int { return bytes.Compare(a.key, b.key) })
-	for i := 1; i < len(e.puts); i++ {
-		e.puts[i].total += e.puts[i-1].total
+	var total int64
+	for i := range e.puts {
+		total += e.puts[i].size
+		e.puts[i].total = total
 	}
 }
 
@@ -113,7 +121,7 @@ func (e *estimator) collectPuts(req *pb.TxnRequest) {
 	for _, op := range slices.Concat(req.Success, req.Failure) {
 		if put := op.GetRequestPut(); put != nil {
 			size := mvcc.ResponseBytes(len(put.Key) + len(put.Value))
-			e.puts = append(e.puts, writtenKey{put.Key, size})
+			e.puts = append(e.puts, writtenKey{key: put.Key, size: size})
 		} else if txn := op.GetRequestTxn(); txn != nil {
 			e.collectPuts(txn)
 		}
@@ -130,6 +138,7 @@ func (e *estimator) putBytesBelow(key []byte) int64 {
 	return e.puts[i-1].total
 }
 
+// txn estimates the larger branch, because the compares are evaluated only when it is applied.
 func (e *estimator) txn(req *pb.TxnRequest) int64 {
 	return max(e.operations(req.Success), e.operations(req.Failure))
 }
@@ -153,19 +162,23 @@ func (e *estimator) operations(ops []*pb.RequestOp) (size int64) {
 	return size
 }
 
+// get estimates a range as its stored keys, plus the puts of the transaction that fall into it.
 func (e *estimator) get(req *pb.RangeRequest) int64 {
 	size := e.state.RangeBytes(req, e.maxBytes)
 	if len(e.puts) == 0 || req.CountOnly {
 		return size
 	}
-	end := e.puts[len(e.puts)-1].total
+	var belowEnd int64
 	switch {
 	case len(req.RangeEnd) == 0:
-		end = e.putBytesBelow(append(slices.Clip(req.Key), 0))
-	case !bytes.Equal(req.RangeEnd, []byte{0}):
-		end = e.putBytesBelow(req.RangeEnd)
+		belowEnd = e.putBytesBelow(keyAfter(req.Key))
+	case isUnbounded(req.RangeEnd):
+		belowEnd = e.puts[len(e.puts)-1].total
+	default:
+		belowEnd = e.putBytesBelow(req.RangeEnd)
 	}
-	return size + max(0, end-e.putBytesBelow(req.Key))
+	// The difference is negative for a range that ends before its start.
+	return size + max(0, belowEnd-e.putBytesBelow(req.Key))
 }
 
 // put estimates the memory for the previous value, which is loaded both for prev_kv and for
@@ -182,37 +195,4 @@ func (e *estimator) delete(req *pb.DeleteRangeRequest) int64 {
 		return 0
 	}
 	return e.state.RangeBytes(&pb.RangeRequest{Key: req.Key, RangeEnd: req.RangeEnd}, e.maxBytes)
-}
-
-// responseBudget limits the memory of all responses of one Apply call.
-type responseBudget struct {
-	responseBytes int64 // 0 for no limit
-	responses     *budget.Reservation
-}
-
-// responseMemory returns the reservation that the responses share, or nil if there is no limit.
-func (b *responseBudget) responseMemory() *budget.Reservation {
-	if b.responses == nil && b.responseBytes > 0 {
-		b.responses = budget.New(b.responseBytes).NewReservation(1)
-	}
-	return b.responses
-}
-
-// omitIfTooLarge marks the current response as omitted if err is budget.ErrTooLarge. It returns any
-// other error unchanged.
-func (a *applier) omitIfTooLarge(err error) error {
-	if errors.Is(err, budget.ErrTooLarge) {
-		a.omitted = true
-		return nil
-	}
-	return err
-}
-
-// reservePrevKVs charges the previous values of a range to the response budget and reports whether
-// they fit.
-func (a *applier) reservePrevKVs(key, end []byte) bool {
-	if !a.omitted {
-		a.omitted = a.responseMemory().Use(context.Background(), a.PreviousBytes(key, end)) != nil
-	}
-	return !a.omitted
 }

@@ -111,7 +111,7 @@ func TestResponsesAreCheckedBeforeTheyAreBuilt(t *testing.T) {
 		case MayHaveLargeResponse(test.req):
 			err = s.ReserveResponse(ctx, test.req)
 		}
-		if test.fits && err != nil || !test.fits && !errors.Is(err, budget.ErrTooLarge) {
+		if (test.fits && err != nil) || (!test.fits && !errors.Is(err, budget.ErrTooLarge)) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

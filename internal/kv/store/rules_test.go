@@ -19,9 +19,9 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// TestR10ApplyIsTotal applies randomly corrupted commands. Each must yield a result, a rejected one
+// TestApplyIsTotal applies randomly corrupted commands. Each must yield a result, a rejected one
 // must change nothing, and the proposer and a follower must reach the same state.
-func TestR10ApplyIsTotal(t *testing.T) {
+func TestApplyIsTotal(t *testing.T) {
 	rng := rand.New(rand.NewPCG(10, 10))
 	leader, follower := mustCreate(t, testOptions(vfs.NewMem())), mustCreate(t,
 		testOptions(vfs.NewMem()))
@@ -81,9 +81,9 @@ func applyAnything(t *testing.T, leader, follower *Store, c []byte) error {
 	return results[0].Err
 }
 
-// TestR10SeveralRequestsInOneCommand checks that a command with several request fields, which no
+// TestSeveralRequestsInOneCommand checks that a command with several request fields, which no
 // Kvorum member sends, cannot bypass the validation of the field that is executed.
-func TestR10SeveralRequestsInOneCommand(t *testing.T) {
+func TestSeveralRequestsInOneCommand(t *testing.T) {
 	leader, follower := mustCreate(t, testOptions(vfs.NewMem())), mustCreate(t,
 		testOptions(vfs.NewMem()))
 	defer mustClose(t, leader)
@@ -142,9 +142,9 @@ func FuzzApply(f *testing.F) {
 	})
 }
 
-// TestR10FailedTxnWritesNothing checks that a failing operation is detected before any other
+// TestFailedTxnWritesNothing checks that a failing operation is detected before any other
 // operation of the transaction writes.
-func TestR10FailedTxnWritesNothing(t *testing.T) {
+func TestFailedTxnWritesNothing(t *testing.T) {
 	s := mustCreate(t, testOptions(vfs.NewMem()))
 	defer mustClose(t, s)
 	mustApply(t, s, put("there", "1"), put("there", "2"), compact(3))
@@ -197,10 +197,10 @@ func opTxn(r *pb.TxnRequest) *pb.RequestOp {
 	return &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: r}}
 }
 
-// TestR11RevisionIsStored checks that the revision survives a restart, a snapshot installation and
+// TestRevisionIsStored checks that the revision survives a restart, a snapshot installation and
 // a crash, even if all keys have been deleted and compacted, so that it cannot be derived from
 // them.
-func TestR11RevisionIsStored(t *testing.T) {
+func TestRevisionIsStored(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	opts := testOptions(mem)
 	s := mustCreate(t, opts)
@@ -241,9 +241,9 @@ func TestR11RevisionIsStored(t *testing.T) {
 	mustClose(t, s)
 }
 
-// TestR17TombstoneAtTheCompactedRevisionIsKept checks that this tombstone is kept, because a watch
+// TestTombstoneAtTheCompactedRevisionIsKept checks that this tombstone is kept, because a watch
 // that starts at the compaction revision must see it, and that older ones are pruned.
-func TestR17TombstoneAtTheCompactedRevisionIsKept(t *testing.T) {
+func TestTombstoneAtTheCompactedRevisionIsKept(t *testing.T) {
 	s := mustCreate(t, testOptions(vfs.NewMem()))
 	// revisions 2 to 6
 	mustApply(t, s, put("a", "1"), put("b", "1"), del("a"), del("b"), put("z", "1"))
@@ -295,9 +295,9 @@ func TestCompactBounds(t *testing.T) {
 	}
 }
 
-// TestR23OneMemberTable checks that the member table changes atomically with the Raft configuration
+// TestOneMemberTable checks that the member table changes atomically with the Raft configuration
 // and survives a crash.
-func TestR23OneMemberTable(t *testing.T) {
+func TestOneMemberTable(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	opts := testOptions(mem)
 	s := mustCreate(t, opts)
@@ -519,12 +519,14 @@ func TestAWaiterEndsThePauseOfPruning(t *testing.T) {
 			mustApply(t, s, put("key", "v"))
 		}
 		mustApply(t, s, compact(s.Revision()))
-		if synctest.Wait(); !s.Pruning() {
+		synctest.Wait()
+		if !s.Pruning() {
 			t.Fatal("pruning has not paused")
 		}
 		done := make(chan error)
 		go func() { done <- s.AwaitPruning(t.Context()) }()
-		if synctest.Wait(); s.Pruning() {
+		synctest.Wait()
+		if s.Pruning() {
 			t.Error("pruning pauses although a caller waits")
 		}
 		if err := <-done; err != nil {

@@ -14,24 +14,26 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
+	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
 // tableWrite is a write that an SSTable holds: a put, a deletion, or the deletion of a range.
 type tableWrite struct {
 	key, value []byte
-	end        []byte // of a range, exclusive
+	end        []byte // the exclusive end of a deleted range, or nil for a single key
 	deleted    bool
-	seq        pebble.SeqNum
+	seq        pebble.SeqNum // the later write has the higher number
 }
 
 // salvageTable calls visit for the readable writes of a table, and returns the ranges of the rest.
 // The arguments of visit are valid until it returns.
-func salvageTable(fs vfs.FS, t table, visit func(tableWrite) error) ([]mvcc.Gap, error) {
+func salvageTable(fs vfs.FS, t sstableInfo, visit func(tableWrite) error) ([]mvcc.Gap, error) {
 	whole := []mvcc.Gap{t.keys}
 	f, err := fs.Open(t.path)
 	if diskerr.IsLost(err) {
 		return whole, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
@@ -39,44 +41,63 @@ func salvageTable(fs vfs.FS, t table, visit func(tableWrite) error) ([]mvcc.Gap,
 	if err != nil {
 		return nil, err
 	}
-	reader, layout, unreadable := tableContent{f, info}.open()
-	if unreadable != nil {
+	reader, layout, layoutErr := tableContent{f, info}.open()
+	if layoutErr != nil {
 		return whole, nil //nolint:nilerr // the gap reports it
 	}
 	defer reader.Close()
-	ends, unreadable := blockEnds(reader, layout)
-	if unreadable != nil {
-		return whole, nil //nolint:nilerr // likewise
+	ends, indexErr := blockEnds(reader, layout)
+	if indexErr != nil {
+		return whole, nil //nolint:nilerr // the gap reports it
 	}
 	gaps, err := salvageBlocks(reader, t.keys, ends, visit)
-	ranges, unreadable := deletedRanges(reader)
-	for i := 0; i < len(ranges) && err == nil; i++ {
-		err = visit(ranges[i])
+	if err != nil {
+		return nil, err
 	}
-	if unreadable != nil {
-		return whole, err
+	ranges, rangesErr := deletedRanges(reader)
+	for _, deletion := range ranges {
+		if err := visit(deletion); err != nil {
+			return nil, err
+		}
 	}
-	return gaps, err
+	if rangesErr != nil {
+		return whole, nil //nolint:nilerr // any key of the table may have been deleted
+	}
+	return gaps, nil
 }
 
 // blockEnds returns an inclusive upper bound for the keys of each data block.
-func blockEnds(r *sstable.Reader, layout *sstable.Layout) (ends [][]byte, err error) {
+func blockEnds(r *sstable.Reader, layout *sstable.Layout) ([][]byte, error) {
+	var ends [][]byte
 	for _, handle := range layout.Index {
-		index, err := r.BlockReader().Read(context.Background(), block.NoReadEnv, nil, handle,
-			blockkind.Metadata, func(*block.Metadata, []byte) error { return nil })
+		separators, err := readSeparators(r, handle)
 		if err != nil {
 			return nil, err
 		}
-		var it colblk.IndexIter
-		err = it.Init(r.Comparer, index.BlockData(), sstable.NoTransforms)
-		for ok := err == nil && it.First(); ok; ok = it.Next() {
-			ends = append(ends, bytes.Clone(it.Separator()))
-		}
-		if index.Release(); err != nil {
-			return nil, err
-		}
+		ends = append(ends, separators...)
 	}
 	return ends, nil
+}
+
+// readSeparators returns the keys of one index block.
+func readSeparators(r *sstable.Reader, handle block.Handle) ([][]byte, error) {
+	// The iterator below decodes the block itself, and needs no cached metadata.
+	skipMetadata := func(*block.Metadata, []byte) error { return nil }
+	index, err := r.BlockReader().Read(context.Background(), block.NoReadEnv, nil, handle,
+		blockkind.Metadata, skipMetadata)
+	if err != nil {
+		return nil, err
+	}
+	defer index.Release()
+	var it colblk.IndexIter
+	if err := it.Init(r.Comparer, index.BlockData(), sstable.NoTransforms); err != nil {
+		return nil, err
+	}
+	var separators [][]byte
+	for ok := it.First(); ok; ok = it.Next() {
+		separators = append(separators, bytes.Clone(it.Separator()))
+	}
+	return separators, nil
 }
 
 // salvageBlocks reads the data blocks. After an error, it continues beyond the next end of a block.
@@ -84,11 +105,16 @@ func blockEnds(r *sstable.Reader, layout *sstable.Layout) (ends [][]byte, err er
 func salvageBlocks(
 	r *sstable.Reader, bounds mvcc.Gap, ends [][]byte, visit func(tableWrite) error,
 ) (gaps []mvcc.Gap, err error) {
-	last, inGap := bytes.Clone(bounds.First), false
-	for from := []byte{}; ; {
+	last := bytes.Clone(bounds.First) // the last readable key
+	inGap := false                    // the last of gaps still reaches to the end of the table
+	from := []byte{}
+	// Each attempt after the first consumes at least one of ends, which limits the loop.
+	for {
 		complete := readFrom(r, from, func(w tableWrite) bool {
-			if last = append(last[:0], w.key...); inGap {
-				gaps[len(gaps)-1].Last, inGap = bytes.Clone(w.key), false
+			last = append(last[:0], w.key...)
+			if inGap {
+				gaps[len(gaps)-1].Last = bytes.Clone(w.key)
+				inGap = false
 			}
 			err = visit(w)
 			return err == nil
@@ -96,14 +122,18 @@ func salvageBlocks(
 		if complete || err != nil {
 			return gaps, err
 		}
-		if !inGap {
-			gaps, inGap = append(gaps, mvcc.Gap{First: bytes.Clone(last), Last: bounds.Last}), true
+		if !inGap { // adjacent corrupt blocks form one gap
+			gaps = append(gaps, mvcc.Gap{First: bytes.Clone(last), Last: bounds.Last})
+			inGap = true
 		}
+		// The last readable key may be in the intact block before the corrupt one. The next attempt
+		// then starts in the corrupt block and fails at once, and the attempt after it skips that.
 		next, _ := slices.BinarySearchFunc(ends, last, bytes.Compare)
 		if next == len(ends) {
 			return gaps, nil
 		}
-		from, ends = append(ends[next], 0), ends[next+1:]
+		from = keyAfter(ends[next])
+		ends = ends[next+1:]
 	}
 }
 
@@ -116,19 +146,21 @@ func readFrom(r *sstable.Reader, from []byte, visit func(tableWrite) bool) (comp
 	}
 	defer it.Close()
 	for kv := it.SeekGE(from, 0); kv != nil; kv = it.Next() {
-		value, _, err := kv.Value(nil)
+		value, _, valueErr := kv.Value(nil)
+		if valueErr != nil {
+			return false
+		}
 		kind := kv.Kind()
-		if err != nil || !visit(tableWrite{
-			key: kv.K.UserKey, value: value, seq: kv.SeqNum(),
-			deleted: kind != pebble.InternalKeyKindSet &&
-				kind != pebble.InternalKeyKindSetWithDelete,
-		}) {
+		isPut := kind == pebble.InternalKeyKindSet || kind == pebble.InternalKeyKindSetWithDelete
+		w := tableWrite{key: kv.K.UserKey, value: value, seq: kv.SeqNum(), deleted: !isPut}
+		if !visit(w) {
 			return false
 		}
 	}
 	return it.Error() == nil
 }
 
+// deletedRanges returns the range deletions of a table, which are in a block of their own.
 func deletedRanges(r *sstable.Reader) (all []tableWrite, err error) {
 	it, err := r.NewRawRangeDelIter(context.Background(), sstable.NoFragmentTransforms,
 		sstable.NoReadEnv)
@@ -137,11 +169,22 @@ func deletedRanges(r *sstable.Reader) (all []tableWrite, err error) {
 	}
 	defer it.Close()
 	span, err := it.First()
-	for ; span != nil; span, err = it.Next() {
+	for span != nil {
 		all = append(all, tableWrite{
 			key: bytes.Clone(span.Start), end: bytes.Clone(span.End), deleted: true,
 			seq: span.LargestSeqNum(),
 		})
+		span, err = it.Next()
 	}
 	return all, err
+}
+
+func (w tableWrite) addTo(b pebbledb.Batch) error {
+	switch {
+	case w.end != nil:
+		return b.DeleteRange(w.key, w.end)
+	case w.deleted:
+		return b.Delete(w.key)
+	}
+	return b.Set(w.key, w.value)
 }

@@ -21,8 +21,9 @@ const (
 // without the key-value pairs. scan is valid until the function returns.
 type RangeSender func(resp *pb.RangeResponse, scan *mvcc.Scan) error
 
-// RangeOrSend is like Range, but passes a large range to send, and then returns the response
-// without the key-value pairs. A range that does not satisfy mvcc.CanScan is never passed to send.
+// RangeOrSend is like Range, but passes a range to send if it is large or lacks memory, and then
+// returns the response without the key-value pairs. A range that does not satisfy mvcc.CanScan is
+// never passed to send.
 func (r *keyReader) RangeOrSend(
 	ctx context.Context, req *pb.RangeRequest, send RangeSender,
 ) (_ *pb.RangeResponse, err error) {
@@ -35,20 +36,23 @@ func (r *keyReader) RangeOrSend(
 	}
 	defer r.db.endRead(g, &err)
 	memory := budget.FromContext(ctx)
-	large := min(maxBuiltRangeBytes, memory.Max()/largeRangeShare)
-	if g.state.RangeBytes(req, large) <= large {
+	largeBytes := min(maxBuiltRangeBytes, memory.Max()/largeRangeShare)
+	if g.state.RangeBytes(req, largeBytes) <= largeBytes {
 		// The estimate does not include superseded values, so the range may still not fit.
-		resp, err := r.Range(ctx, req)
-		if !errors.Is(err, budget.ErrTooLarge) && !errors.Is(err, budget.ErrExhausted) {
-			return resp, err
+		built, rangeErr := r.Range(ctx, req)
+		lacksMemory := errors.Is(rangeErr, budget.ErrTooLarge) ||
+			errors.Is(rangeErr, budget.ErrExhausted)
+		if !lacksMemory {
+			return built, rangeErr
 		}
 	}
-	memory.Release()
+	memory.Release() // the reservation of the failed attempt, or of an earlier one
 	scan, err := g.state.Scan(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	defer scan.Close()
+	// endRead would come too late for a response that has been sent.
 	if err := g.damage.failed(); err != nil {
 		return nil, err
 	}

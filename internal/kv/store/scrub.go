@@ -1,23 +1,10 @@
 package store
 
 import (
-	"cmp"
-	"context"
-	"encoding/binary"
 	"errors"
-	"fmt"
-	"hash/crc32"
-	"io"
 	"io/fs"
-	"math/bits"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/sstable"
-	"github.com/cockroachdb/pebble/v2/sstable/block"
-	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
@@ -40,11 +27,13 @@ func (s *scrubber) Scrub(pace func(bytes int) error) error {
 	if err != nil {
 		return err
 	}
-	// Both files can be replaced during a check, so only a repeated failure counts.
-	if s.scrubPointers(r) != nil {
-		if err := s.scrubPointers(r); err != nil {
-			return s.scrubFailed(found, err)
-		}
+	// CURRENT and the manifest can be replaced during a check, so only a repeated failure counts.
+	err = s.scrubPointers(r)
+	if err != nil {
+		err = s.scrubPointers(r)
+	}
+	if err != nil {
+		return s.scrubFailed(found, err)
 	}
 	found.scrubbed.Store(nil)      // a compaction may have dropped a corrupt table
 	s.upkeep.triggerMetadataCopy() // rewriting it is simpler than verifying it
@@ -55,38 +44,40 @@ func (s *scrubber) Scrub(pace func(bytes int) error) error {
 func ScrubClosed(opts Options, pace func(bytes int) error) error {
 	opts = opts.withDefaults()
 	p, err := opts.readPointer(currentFile)
-	if err == nil && opts.LogTruncated != nil && !opts.hasNewerFormat(p.name) {
-		err = opts.checkLastRecord(p.name)
-	}
 	if err != nil {
+		return err
+	}
+	if err := opts.checkLastRecord(p.name); err != nil {
 		return err
 	}
 	db, err := opts.openReadOnly()
 	if err != nil {
 		return err
 	}
-	tables, err := tablesOf(opts, db, p.name)
-	err = errors.Join(err, db.Close())
-	r := &uncached.Reader{FS: opts.FS, Pace: pace}
-	for i := 0; i < len(tables) && err == nil; i++ {
-		err = verifyTable(r, tables[i].path)
+	sstables, listErr := tablesOf(opts, db, p.name)
+	closeErr := db.Close()
+	if err := errors.Join(listErr, closeErr); err != nil {
+		return err
 	}
-	return err
+	return verifyTables(&uncached.Reader{FS: opts.FS, Pace: pace}, sstables)
 }
 
-// CheckFiles is like Scrub, but only checks that neither a table nor CURRENT is missing.
+// CheckFiles is like Scrub, but only checks that neither a table nor CURRENT is missing. It
+// ignores other errors, which prove no loss. Scrub reads the same files, and reports them.
 func (s *scrubber) CheckFiles() error {
 	found, err := s.checkTables(func(path string) error {
-		if _, err := durable.Rereading(s.db.opts.FS).Stat(path); diskerr.IsLost(err) {
-			return corruptFile(path, err)
+		_, statErr := durable.Rereading(s.db.opts.FS).Stat(path)
+		if diskerr.IsLost(statErr) {
+			return corruptFile(path, statErr)
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	if _, err := s.db.opts.readPointer(currentFile); isDamage(err) &&
-		errors.Is(err, fs.ErrNotExist) {
+	_, err = s.db.opts.readPointer(currentFile)
+	isMissing := isDamage(err) && errors.Is(err, fs.ErrNotExist)
+	if isMissing {
 		return s.scrubFailed(found, err)
 	}
 	return nil
@@ -96,29 +87,37 @@ func (s *scrubber) CheckFiles() error {
 // that have become obsolete. It returns the record of their database's corruption.
 func (s *scrubber) checkTables(check func(path string) error) (*damage, error) {
 	found, paths, err := s.liveTables()
+	if err != nil {
+		return nil, err
+	}
 	for _, path := range paths {
-		failed := check(path)
-		if failed == nil {
+		checkErr := check(path)
+		if checkErr == nil {
 			continue
 		}
-		if _, now, err := s.liveTables(); err != nil {
-			return nil, err
-		} else if slices.Contains(now, path) || !isDamage(failed) {
-			return nil, s.scrubFailed(found, failed)
+		_, live, listErr := s.liveTables()
+		if listErr != nil {
+			return nil, listErr
+		}
+		// A compaction may have deleted the table since it was listed, which looks like a loss.
+		isObsolete := isDamage(checkErr) && !slices.Contains(live, path)
+		if !isObsolete {
+			return nil, s.scrubFailed(found, checkErr)
 		}
 	}
-	return found, err
+	return found, nil
 }
 
+// liveTables returns the damage and the paths of the tables of the current database.
 func (s *scrubber) liveTables() (*damage, []string, error) {
 	g, err := s.db.acquireOpen()
 	if err != nil {
 		return nil, nil, err
 	}
 	defer s.db.release(g)
-	tables, err := tablesOf(s.db.opts, g.db, g.name)
-	paths := make([]string, len(tables))
-	for i, t := range tables {
+	sstables, err := tablesOf(s.db.opts, g.db, g.name)
+	paths := make([]string, len(sstables))
+	for i, t := range sstables {
 		paths[i] = t.path
 	}
 	return g.damage, paths, err
@@ -135,129 +134,26 @@ func (s *scrubber) scrubPointers(r *uncached.Reader) error {
 		return err
 	}
 	// Metrics waits for a write to the manifest that is in progress.
-	now, err := s.db.opts.verifyManifest(r, g.name, func() { pebbledb.Unwrap(g.db).Metrics() })
-	if err == nil && now.validBytes < now.sizeBytes && now != g.monitor.manifest {
-		err = now.corrupt() // only the end that Open found can be a torn write
+	awaitWrites := func() { pebbledb.Unwrap(g.db).Metrics() }
+	current, err := s.db.opts.verifyManifest(r, g.name, awaitWrites)
+	if err != nil {
+		return err
 	}
-	return err
+	// No write is in progress, so only the end that Open found can be a torn write.
+	if !current.isIntact() && current != g.monitor.manifest {
+		return current.corrupt()
+	}
+	return nil
 }
 
+// scrubFailed returns err, and records it if it is corruption.
 func (s *scrubber) scrubFailed(found *damage, err error) error {
-	if isDamage(err) && found.scrubbed.Swap(&err) == nil && s.db.opts.OnDamage != nil {
+	if !isDamage(err) {
+		return err
+	}
+	earlier := found.scrubbed.Swap(&err)
+	if earlier == nil && s.db.opts.OnDamage != nil {
 		s.db.opts.OnDamage()
 	}
 	return err
-}
-
-// fileError is the corruption of one file.
-type fileError struct {
-	error
-	path string
-}
-
-func (e *fileError) Unwrap() error { return e.error }
-
-func corruptFile(path string, cause error) error {
-	return &fileError{fmt.Errorf("%w: file %s: %w", ErrDamaged, path, oneLine{cause}), path}
-}
-
-// table is an SSTable of a database.
-type table struct {
-	path   string
-	keys   mvcc.Gap      // what is missing without it
-	newest pebble.SeqNum // of its writes
-}
-
-// tablesOf returns the tables of the named database.
-func tablesOf(o Options, db pebbledb.DB, name string) (all []table, err error) {
-	levels, err := pebbledb.Unwrap(db).SSTables()
-	for _, t := range slices.Concat(levels...) {
-		all = append(all, tableOf(o, name, t.TableInfo))
-	}
-	return all, err
-}
-
-func tableOf(o Options, name string, t pebble.TableInfo) table {
-	return table{
-		o.FS.PathJoin(o.join(name), t.FileNum.String()+".sst"),
-		mvcc.Gap{First: t.Smallest.UserKey, Last: t.Largest.UserKey}, t.LargestSeqNum,
-	}
-}
-
-// verifyTable verifies every block of an SSTable. Pebble's ValidateBlockChecksums omits value
-// blocks, and decompresses all others.
-func verifyTable(r *uncached.Reader, path string) error {
-	r.Reset(path)
-	info, err := durable.Rereading(r.FS).Stat(path)
-	if err == nil {
-		err = verifyBlocks(tableContent{r, info})
-	} else if !diskerr.IsLost(err) {
-		return err
-	}
-	if err != nil {
-		return cmp.Or(r.Interrupted(), corruptFile(path, err))
-	}
-	return nil
-}
-
-func verifyBlocks(content tableContent) error {
-	reader, l, err := content.open()
-	if err != nil {
-		return err
-	}
-	defer reader.Close()
-	var handles []block.Handle
-	for _, data := range l.Data {
-		handles = append(handles, data.Handle)
-	}
-	// open has read the footer, the indexes and the properties.
-	handles = append(append(handles, l.RangeDel), l.ValueBlock...)
-	var b []byte
-	for _, h := range handles {
-		if h.Length == 0 {
-			continue
-		}
-		size := int(h.Length) + block.TrailerLen
-		b = slices.Grow(b[:0], size)[:size]
-		if _, err := content.ReadAt(b, int64(h.Offset)); err != nil {
-			return fmt.Errorf("block at offset %d: %w", h.Offset, err)
-		}
-		if pebbleChecksum(b[:size-4]) != binary.LittleEndian.Uint32(b[size-4:]) {
-			return fmt.Errorf("block at offset %d: checksum mismatch", h.Offset)
-		}
-	}
-	return nil
-}
-
-// pebbleChecksum is LevelDB's masked CRC-32C.
-func pebbleChecksum(b []byte) uint32 {
-	return bits.RotateLeft32(crc32.Checksum(b, castagnoli), 17) + 0xa282ead8
-}
-
-// tableContent implements sstable.ReadableFile.
-type tableContent struct {
-	io.ReaderAt
-	info vfs.FileInfo
-}
-
-func (c tableContent) Stat() (vfs.FileInfo, error) { return c.info, nil }
-func (tableContent) Close() error                  { return nil }
-
-// open returns a reader without a cache, and the locations of the blocks.
-func (c tableContent) open() (*sstable.Reader, *sstable.Layout, error) {
-	readable, err := sstable.NewSimpleReadable(c)
-	if err != nil {
-		return nil, nil, err
-	}
-	var like pebble.Options
-	like.EnsureDefaults()
-	reader, err := sstable.NewReader(context.Background(), readable, like.MakeReaderOptions())
-	if err != nil {
-		return nil, nil, err
-	}
-	layout, err := reader.Layout()
-	if err != nil {
-		return nil, nil, errors.Join(err, reader.Close())
-	}
-	return reader, layout, nil
 }

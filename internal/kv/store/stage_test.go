@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/diskspace"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -90,7 +91,8 @@ type tightFile struct {
 }
 
 func (f *tightFile) Write(b []byte) (int, error) {
-	if f.fs.writes--; f.fs.writes == 0 {
+	f.fs.writes--
+	if f.fs.writes == 0 {
 		return 0, fmt.Errorf("write: %w", syscall.ENOSPC)
 	}
 	return f.File.Write(b)
@@ -102,19 +104,19 @@ func TestStageWithoutDiskSpace(t *testing.T) {
 	s := sampleStore(t)
 	defer mustClose(t, s)
 	pos, b := viewBytes(t, s)
-	fs := &tightFS{FS: vfs.NewMem(), avail: stageReserveBytes}
+	fs := &tightFS{FS: vfs.NewMem(), avail: diskspace.MinReserveBytes - 1}
 	to := mustCreate(t, testOptions(fs))
 	defer mustClose(t, to)
 	want := dump(t, to)
 	r := bytes.NewReader(b)
-	if err := to.Stage(pos, r); !errors.Is(err, errNoDiskSpace) ||
+	if err := to.Stage(pos, r); !diskspace.IsInsufficient(err) ||
 		!strings.Contains(err.Error(), "free up disk space") {
 		t.Errorf("got %v", err)
 	}
 	if got := dump(t, to); got != want || hasOther(t, to) {
 		t.Errorf("the state became\n%s", got)
 	}
-	fs.avail = stageReserveBytes + 64<<20
+	fs.avail = 4 << 20
 	fs.writes = 1
 	if err := to.Stage(pos, bytes.NewReader(b)); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("disk full during the transfer: %v", err)

@@ -161,7 +161,7 @@ func TestStageRejectsWhatInstallCouldNotOpen(t *testing.T) {
 		w.end()
 		to := mustCreate(t, testOptions(vfs.NewMem()))
 		err = to.Stage(c.pos, &b)
-		if err == nil || c.want != nil && !errors.Is(err, c.want) {
+		if err == nil || (c.want != nil && !errors.Is(err, c.want)) {
 			t.Errorf("%s: %v", name, err)
 		}
 		names, _ := to.opts.FS.List(testDir)
@@ -252,7 +252,8 @@ func FuzzStream(f *testing.F) {
 				t.Fatalf("Stage accepted a snapshot that Install rejects: %v", err)
 			}
 		}
-		if err != nil && bytes.Equal(data, b) || err == nil && to.Position().Index != pos.Index {
+		if (err != nil && bytes.Equal(data, b)) ||
+			(err == nil && to.Position().Index != pos.Index) {
 			t.Errorf("the snapshot was not installed: %v", err)
 		}
 	})
@@ -392,7 +393,7 @@ func TestRangeStreamIsChunked(t *testing.T) {
 			resp := r.RangeResponse
 			chunks++
 			keys += len(resp.Kvs)
-			if last := keys == 10; last != (resp.Header != nil) || last && resp.Count != 10 ||
+			if last := keys == 10; last != (resp.Header != nil) || (last && resp.Count != 10) ||
 				len(resp.Kvs) > 4 {
 				return fmt.Errorf("chunk %d has %d keys, header %v, count %d", chunks,
 					len(resp.Kvs), resp.Header, resp.Count)
@@ -417,7 +418,8 @@ func TestRangeStreamIsChunked(t *testing.T) {
 func TestOpenErrors(t *testing.T) {
 	set := func(key, value string) func(Options) {
 		return func(o Options) {
-			db, err := o.withDefaults().openPebble("db-000001", true, o.withDefaults().newDiskMonitor())
+			full := o.withDefaults()
+			db, err := full.openPebble("db-000001", openExisting, full.newDiskMonitor())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -466,7 +468,7 @@ func TestOpenErrors(t *testing.T) {
 		if err == nil {
 			mustClose(t, s)
 		}
-		if err == nil || c.want != nil && !errors.Is(err, c.want) ||
+		if err == nil || (c.want != nil && !errors.Is(err, c.want)) ||
 			!strings.Contains(err.Error(), c.wantText) {
 			t.Errorf("%s: %v", name, err)
 		}

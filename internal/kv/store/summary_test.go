@@ -56,7 +56,8 @@ func TestSummariesWaitForTheFeatureLevel(t *testing.T) {
 			defer mustClose(t, s)
 			mustApply(t, s, upgradeTo(s, summaryLevel-1))
 			putLargeValues(t, s)
-			if time.Sleep(time.Second); countDerived(t, s) != 0 {
+			time.Sleep(time.Second)
+			if countDerived(t, s) != 0 {
 				t.Fatal("summaries were written below their feature level")
 			}
 			mustApply(t, s, upgradeTo(s, summaryLevel))

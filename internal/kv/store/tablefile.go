@@ -28,10 +28,13 @@ type tableFS struct {
 	now func() time.Time
 }
 
+// Unwrap implements vfs.FS.
+func (fs *tableFS) Unwrap() vfs.FS { return fs.FS }
+
 // Create implements vfs.FS.
 func (fs *tableFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := fs.FS.Create(name, category)
-	if err != nil || !strings.HasSuffix(name, ".sst") {
+	if err != nil || !isTableFile(name) {
 		return f, err
 	}
 	return newTableFile(f, fs.now), nil
@@ -40,7 +43,8 @@ func (fs *tableFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File
 // Open implements vfs.FS.
 func (fs *tableFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	f, err := fs.FS.Open(name, opts...)
-	switch isTable := strings.HasSuffix(name, ".sst"); {
+	isTable := isTableFile(name)
+	switch {
 	case isTable && err == nil:
 		return &checkedFile{f, name}, nil
 	case isTable && diskerr.IsLost(err):
@@ -63,6 +67,7 @@ func (f *checkedFile) ReadAt(b []byte, offset int64) (int, error) {
 	n, err := f.File.ReadAt(b, offset)
 	switch {
 	case n == len(b):
+		// io.ReaderAt may return io.EOF together with the last bytes.
 		return n, nil
 	case err == nil || errors.Is(err, io.EOF):
 		err = errors.New("the file is truncated")
@@ -77,9 +82,6 @@ type ignoredFile struct{ vfs.File }
 // Read implements vfs.File.
 func (ignoredFile) Read([]byte) (int, error) { return 0, io.EOF }
 
-// Unwrap implements vfs.FS.
-func (fs *tableFS) Unwrap() vfs.FS { return fs.FS }
-
 // tableFile merges small writes and requests for writeback. The file must be written sequentially,
 // and must not be read before it is synced.
 type tableFile struct {
@@ -90,6 +92,7 @@ type tableFile struct {
 }
 
 // newTableFile returns f as a tableFile, if there is a clock and f has a file descriptor.
+// Otherwise, it returns f itself.
 func newTableFile(f vfs.File, now func() time.Time) vfs.File {
 	if now == nil || f.Fd() == vfs.InvalidFd {
 		return f
@@ -101,13 +104,27 @@ func newTableFile(f vfs.File, now func() time.Time) vfs.File {
 func (f *tableFile) Write(b []byte) (int, error) { return f.buffer.Write(b) }
 
 // Sync implements vfs.File.
-func (f *tableFile) Sync() error { return errors.Join(f.buffer.Flush(), f.File.Sync()) }
+func (f *tableFile) Sync() error {
+	if err := f.buffer.Flush(); err != nil {
+		return err
+	}
+	return f.File.Sync()
+}
 
 // SyncData implements vfs.File.
-func (f *tableFile) SyncData() error { return errors.Join(f.buffer.Flush(), f.File.SyncData()) }
+func (f *tableFile) SyncData() error {
+	if err := f.buffer.Flush(); err != nil {
+		return err
+	}
+	return f.File.SyncData()
+}
 
 // Close implements vfs.File.
-func (f *tableFile) Close() error { return errors.Join(f.buffer.Flush(), f.File.Close()) }
+func (f *tableFile) Close() error {
+	flushErr := f.buffer.Flush()
+	closeErr := f.File.Close()
+	return errors.Join(flushErr, closeErr)
+}
 
 // SyncTo implements vfs.File. It starts writeback, and never reports a full sync, because data can
 // remain in the buffer.

@@ -76,6 +76,12 @@ var tableChanges = map[string]func(*testing.T, *Store){
 		mustApply(t, s, autopilotCommand(t, command.ActionQuota, new(pb.InternalRaftRequest)))
 	},
 	"catalog": func(t *testing.T, s *Store) { mustApply(t, s, setCatalog(0)) },
+	"revocations": func(t *testing.T, s *Store) {
+		req, r := new(pb.InternalRaftRequest), &command.Revocations{Lists: [][]byte{{1}}}
+		command.SetExtension(req, command.Extension{Revocations: r})
+		mustApply(t, s, upgradeTo(s, command.RevocationsLevel))
+		mustApply(t, s, req)
+	},
 }
 
 // showTable prints the published value of a field of tables.

@@ -10,14 +10,15 @@ import (
 //
 // Keys, leases, quotas and users are too large for that, and have writers of their own.
 type tables struct {
-	level     featureLevelRow
-	members   memberTable
-	alarms    alarmTable
-	downgrade downgradeRow
-	version   clusterVersionRow
-	hashReset hashResetRow
-	autopilot autopilotRow
-	catalog   catalogTable
+	level       featureLevelRow
+	members     memberTable
+	alarms      alarmTable
+	downgrade   downgradeRow
+	version     clusterVersionRow
+	hashReset   hashResetRow
+	autopilot   autopilotRow
+	catalog     catalogTable
+	revocations revocationsRow
 }
 
 // replicatedTable is a field of tables.
@@ -33,17 +34,17 @@ type replicatedTable interface {
 
 // all is the one list of the tables; TestEveryTableIsListed checks that it is complete. The feature
 // level is first, so that the database of a newer release is reported as such, and not as corrupt.
-func (t *tables) all() [8]replicatedTable {
+func (t *tables) all() [9]replicatedTable {
 	return [...]replicatedTable{
 		&t.level, &t.members, &t.alarms, &t.downgrade, &t.version, &t.hashReset, &t.autopilot,
-		&t.catalog,
+		&t.catalog, &t.revocations,
 	}
 }
 
 func readTables(db pebbledb.Reader) (*tables, error) {
 	t := new(tables)
-	for _, table := range t.all() {
-		if err := table.read(db); err != nil {
+	for _, field := range t.all() {
+		if err := field.read(db); err != nil {
 			return nil, err
 		}
 	}
@@ -52,12 +53,12 @@ func readTables(db pebbledb.Reader) (*tables, error) {
 
 // writeChanges adds the changed tables to a batch, and reports whether there were any.
 func (t *tables) writeChanges(b pebbledb.Batch) (changed bool, err error) {
-	for _, table := range t.all() {
-		if !table.isChanged() {
+	for _, field := range t.all() {
+		if !field.isChanged() {
 			continue
 		}
 		changed = true
-		if err := table.write(b); err != nil {
+		if err := field.write(b); err != nil {
 			return changed, err
 		}
 	}
@@ -67,8 +68,8 @@ func (t *tables) writeChanges(b pebbledb.Batch) (changed bool, err error) {
 // forPublishing returns a copy of t from which the next batch can start.
 func (t *tables) forPublishing() *tables {
 	next := *t
-	for _, table := range next.all() {
-		table.forgetChanges()
+	for _, field := range next.all() {
+		field.forgetChanges()
 	}
 	return &next
 }
@@ -82,7 +83,10 @@ type cell[T any] struct {
 
 func (c *cell[T]) load() T { return *c.value }
 
-func (c *cell[T]) set(v T) { c.value, c.changed = &v, true }
+func (c *cell[T]) set(v T) {
+	c.value = &v
+	c.changed = true
+}
 
 func (c *cell[T]) isChanged() bool { return c.changed }
 

@@ -22,7 +22,7 @@ func TestRevisionsAreWrittenOnce(t *testing.T) {
 		opts.Deterministic, opts.MemTableBytes = false, DefaultMemTableBytes
 		s := mustCreate(t, opts)
 		defer mustClose(t, s)
-		g := s.generation()
+		g := s.acquire()
 		defer s.release(g)
 		value := make([]byte, 64<<10)
 		rand.NewChaCha8([32]byte{}).Read(value) // incompressible

@@ -8,9 +8,10 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/assert"
 )
 
-// view is the data that a transaction's compares read: an mvcc.Writer or a revisionView.
+// view is the data that a transaction's compares read: an *applier or a *revisionView.
 type view interface {
 	// Each calls visit for the keys of a range until it returns false. It does not hold
 	// all values at once.
@@ -19,6 +20,10 @@ type view interface {
 
 // selectBranches evaluates the compares of a transaction and of its nested transactions, all
 // against the state before the transaction. It appends the outcomes to path in execution order.
+//
+// The path thus has one element for each transaction that runs: true for its success branch. In
+// If(false).Else(Put, If(true).Then(Put)), it is [false, true]. As in etcd, it is complete before
+// the first write, so a nested compare does not see the operations that precede it.
 func selectBranches(v view, req *pb.TxnRequest, path []bool) ([]bool, error) {
 	succeeded := true
 	for _, c := range req.Compare {
@@ -26,7 +31,8 @@ func selectBranches(v view, req *pb.TxnRequest, path []bool) ([]bool, error) {
 		if err != nil {
 			return nil, err
 		}
-		if succeeded = ok; !succeeded {
+		if !ok {
+			succeeded = false
 			break
 		}
 	}
@@ -34,12 +40,29 @@ func selectBranches(v view, req *pb.TxnRequest, path []bool) ([]bool, error) {
 	for _, op := range branch(req, succeeded) {
 		if txn := op.GetRequestTxn(); txn != nil {
 			var err error
-			if path, err = selectBranches(v, txn, path); err != nil {
+			path, err = selectBranches(v, txn, path)
+			if err != nil {
 				return nil, err
 			}
 		}
 	}
 	return path, nil
+}
+
+// takeBranch removes the outcome of the next transaction from a path.
+func takeBranch(path *[]bool) (succeeded bool) {
+	succeeded = (*path)[0]
+	*path = (*path)[1:]
+	return succeeded
+}
+
+// checkConsumed checks the rest of a path after its transaction has run. If an outcome remains,
+// other branches have run than those that were selected and checked.
+func checkConsumed(rest []bool) error {
+	if len(rest) > 0 {
+		return assert.Failed("all selected branches have run, but %d remain", len(rest))
+	}
+	return nil
 }
 
 func branch(req *pb.TxnRequest, succeeded bool) []*pb.RequestOp {
@@ -52,22 +75,26 @@ func branch(req *pb.TxnRequest, succeeded bool) []*pb.RequestOp {
 // compare reports whether c is true for every key in its range. If the range is empty, c is
 // evaluated against a zero key-value pair, except that a value comparison is always false.
 func compare(v view, c *pb.Compare) (bool, error) {
-	// Every member evaluates this form for every write of Kubernetes, so it avoids the allocations
-	// of Each.
-	if a, ok := v.(*applier); ok && len(c.RangeEnd) == 0 && c.Target != pb.Compare_VALUE {
+	needsValue := c.Target == pb.Compare_VALUE
+	readsMetadataOfOneKey := len(c.RangeEnd) == 0 && !needsValue
+	// Every member evaluates such a compare for every write of Kubernetes, so Apply avoids the
+	// allocations of Each. The call is on the concrete type, so that kv can stay on the stack.
+	a, isApplying := v.(*applier)
+	if isApplying && readsMetadataOfOneKey {
 		var kv mvccpb.KeyValue
 		a.ReadMetadata(c.Key, &kv)
 		return compareOne(c, &kv), nil
 	}
 	var found, succeeded bool
-	err := v.Each(&pb.RangeRequest{
-		Key: c.Key, RangeEnd: c.RangeEnd, KeysOnly: c.Target != pb.Compare_VALUE,
-	}, func(kv *mvccpb.KeyValue) bool {
-		found, succeeded = true, compareOne(c, kv)
+	keys := &pb.RangeRequest{Key: c.Key, RangeEnd: c.RangeEnd, KeysOnly: !needsValue}
+	err := v.Each(keys, func(kv *mvccpb.KeyValue) bool {
+		found = true
+		succeeded = compareOne(c, kv)
 		return succeeded
 	})
 	if !found {
-		succeeded = c.Target != pb.Compare_VALUE && compareOne(c, &mvccpb.KeyValue{})
+		// As in etcd, an absent key has revision 0, but does not have an empty value.
+		succeeded = !needsValue && compareOne(c, &mvccpb.KeyValue{})
 	}
 	return succeeded, err
 }
@@ -85,6 +112,8 @@ func compareOne(c *pb.Compare, kv *mvccpb.KeyValue) bool {
 		order = cmp.Compare(kv.Version, c.GetVersion())
 	case pb.Compare_LEASE:
 		order = cmp.Compare(kv.Lease, c.GetLease())
+	default:
+		order = 0 // as in etcd, an unknown target compares as equal
 	}
 	switch c.Result {
 	case pb.Compare_EQUAL:
@@ -96,7 +125,7 @@ func compareOne(c *pb.Compare, kv *mvccpb.KeyValue) bool {
 	case pb.Compare_LESS:
 		return order < 0
 	}
-	return true
+	return true // as in etcd, for an unknown operator
 }
 
 // rangeResponse converts a result to a RangeResponse. Only the revision is set in the header.
@@ -106,8 +135,30 @@ func rangeResponse(res *mvcc.Result) *pb.RangeResponse {
 		header pb.ResponseHeader
 	})
 	r.header.Revision = res.Revision
-	r.Header, r.Kvs, r.More, r.Count = &r.header, res.KVs, res.More, res.Count
+	r.Header = &r.header
+	r.Kvs = res.KVs
+	r.More = res.More
+	r.Count = res.Count
 	return &r.RangeResponse
 }
 
 func revisionHeader(rev int64) *pb.ResponseHeader { return &pb.ResponseHeader{Revision: rev} }
+
+// walk calls visit for each operation in the branches selected by path. It descends into nested
+// transactions instead of visiting them, and returns the unused remainder of path.
+func walk(req *pb.TxnRequest, path []bool, visit func(*pb.RequestOp) error) ([]bool, error) {
+	rest := path
+	succeeded := takeBranch(&rest)
+	for _, op := range branch(req, succeeded) {
+		var err error
+		if txn := op.GetRequestTxn(); txn != nil {
+			rest, err = walk(txn, rest, visit)
+		} else {
+			err = visit(op)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return rest, nil
+}

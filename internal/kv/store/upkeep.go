@@ -7,8 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
@@ -27,30 +25,34 @@ const (
 
 // upkeep copies the metadata, flushes a quiet store and keeps new tables open.
 type upkeep struct {
-	db                       *database
-	metadataChanged, written chan struct{} // wake run
+	db              *database
+	metadataChanged chan struct{} // signaled when the copy of the metadata is outdated
+	written         chan struct{} // signaled after each batch
 	// copyingMetadata serializes CopyMetadata, whose calls share a temporary file.
 	copyingMetadata sync.Mutex
 }
 
-// run prepares for the loss of files, until the store is closed.
+// run does the upkeep until the store is closed. Each part limits what a loss of files can cost.
 func (u *upkeep) run() {
-	defer func() { // Close holds its reference until this goroutine has ended
-		g := u.db.generation()
-		defer u.db.release(g)
-		if len(u.metadataChanged) > 0 && g.damage.failed() == nil {
-			_ = u.copyMetadata(g) // the next start writes it too
-		}
-	}()
-	// One of written, quiet and rested is set, so neither idleness nor each write causes a wakeup.
+	defer u.copyMetadataAtClose()
+	// The flush of a quiet store is a cycle of three waits. Only one of their channels is set at a
+	// time, so neither idleness nor each write causes a wakeup:
+	//
+	//	written   for a write
+	//	quiet     for quietTime; after another write in that time, the cycle restarts
+	//	rested    for flushInterval, after the flush
+	written := u.written
 	var quiet, rested <-chan time.Time
-	for written := u.written; ; {
+	for {
 		select {
 		case <-written:
-			written, quiet = nil, time.After(quietTime)
+			written = nil
+			quiet = time.After(quietTime)
 			continue
 		case <-quiet:
-			if quiet = nil; len(u.written) > 0 {
+			quiet = nil
+			wasWritten := len(u.written) > 0
+			if wasWritten {
 				written = u.written
 			} else {
 				u.flushQuietStore()
@@ -58,19 +60,17 @@ func (u *upkeep) run() {
 			}
 			continue
 		case <-rested:
-			written, rested = u.written, nil
+			rested = nil
+			written = u.written
 			continue
 		case <-u.metadataChanged:
-			if err := u.CopyMetadata(); errors.Is(err, ErrClosed) {
-				chans.Signal(u.metadataChanged)
-			} else if err != nil && !isDamage(err) {
-				u.db.opts.Logger.Warn("failed to copy the database's metadata", "error", err)
-			}
-		case <-u.db.tablesChanged:
+			u.copyChangedMetadata()
+		case <-u.db.sstablesChanged:
 			u.openNewTables()
 		case <-u.db.stop:
 			return
 		}
+		// Only copying the metadata and opening tables get here.
 		select {
 		case <-time.After(upkeepPause):
 		case <-u.db.stop:
@@ -79,18 +79,44 @@ func (u *upkeep) run() {
 	}
 }
 
+// copyChangedMetadata handles a signal of metadataChanged.
+func (u *upkeep) copyChangedMetadata() {
+	err := u.CopyMetadata()
+	switch {
+	case errors.Is(err, ErrClosed):
+		chans.Signal(u.metadataChanged) // for copyMetadataAtClose
+	case err != nil && !isDamage(err): // Options.OnDamage reports corruption
+		u.db.opts.Logger.Warn("failed to copy the database's metadata", "error", err)
+	}
+}
+
+// copyMetadataAtClose writes a copy that is still due. The database is still open, because Close
+// holds its reference until run has returned.
+func (u *upkeep) copyMetadataAtClose() {
+	g := u.db.acquire()
+	defer u.db.release(g)
+	isDue := len(u.metadataChanged) > 0
+	if isDue && g.damage.failed() == nil {
+		_ = u.copyMetadata(g) // the next start writes it too
+	}
+}
+
 // flushInterval returns the minimum time between two calls of flushQuietStore. Each adds a
-// table that only a compaction of the history removes. The square limits them to 500 in a year.
+// small table that only a compaction of the history removes. The interval in seconds is the square
+// of the number of small tables, which limits them to about 500 in a year.
 func (u *upkeep) flushInterval() time.Duration {
 	g, err := u.db.acquireDatabase()
 	if err != nil {
-		return 0
+		return 0 // the store is closed, so run is about to return
 	}
 	defer u.db.release(g)
-	levels, _ := pebbledb.Unwrap(g.db).SSTables() // fails only with options
-	small := len(slices.DeleteFunc(slices.Concat(levels...), func(t pebble.SSTableInfo) bool {
-		return t.Size >= smallTableBytes
-	}))
+	levels, _ := pebbledb.Unwrap(g.db).SSTables() // fails only in a salvage
+	small := 0
+	for _, t := range slices.Concat(levels...) {
+		if t.Size < smallTableBytes {
+			small++
+		}
+	}
 	return time.Duration(small*small) * time.Second
 }
 
@@ -103,11 +129,17 @@ func (u *upkeep) flushQuietStore() {
 	}
 	defer u.db.release(g)
 	// A failed flush stops the member, which could still serve from a full or deleted directory.
+	// If the free space is unknown, only the write of the metadata tests the directory.
 	disk, err := durable.DiskUsage(u.db.opts.FS, u.db.opts.Dir)
 	full := err == nil && disk.AvailBytes < u.db.opts.WriteBufferBytes
-	if !full && g.damage.load().Err == nil && u.CopyMetadata() == nil {
-		_, _ = g.db.AsyncFlush() // fails only for a read-only database
+	if full || g.damage.load().Err != nil {
+		return
 	}
+	err = u.CopyMetadata() // the write also proves that the directory still exists
+	if err != nil {
+		return // the flush is optional, because the Raft log has the writes
+	}
+	_, _ = g.db.AsyncFlush() // fails only for a read-only database
 }
 
 // openNewTables makes Pebble open the tables that it has written, which it otherwise does at their
@@ -118,21 +150,21 @@ func (u *upkeep) openNewTables() {
 		return
 	}
 	defer u.db.release(g)
-	levels, _ := pebbledb.Unwrap(g.db).SSTables() // fails only with options
-	tables, known := slices.Concat(levels...), g.openedTables
-	if len(tables) > cmp.Or(u.db.opts.OpenTables, defaultOpenTables) {
+	levels, _ := pebbledb.Unwrap(g.db).SSTables() // fails only in a salvage
+	sstables := slices.Concat(levels...)
+	if len(sstables) > cmp.Or(u.db.opts.OpenTables, defaultOpenTables) {
 		return // they would only displace each other
 	}
-	g.openedTables = make(map[uint64]bool, len(tables))
-	for _, t := range tables {
+	known := g.openedTables
+	g.openedTables = make(map[uint64]bool, len(sstables)) // forgets the obsolete tables
+	for _, t := range sstables {
 		number := uint64(t.FileNum)
 		g.openedTables[number] = true
 		if !known[number] {
+			// Reading the properties of the tables that have this key opens them.
 			first := t.Smallest.UserKey
-			_, err := g.db.Tables(pebbledb.Bounds{
-				Lower: first, Upper: append(slices.Clone(first), 0),
-			})
-			_ = u.db.checkRead(g, err)
+			_, readErr := g.db.Tables(pebbledb.Bounds{Lower: first, Upper: keyAfter(first)})
+			_ = u.db.checkRead(g, readErr) // records corruption; the next read retries otherwise
 		}
 	}
 }

@@ -5,8 +5,12 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// metaWitness holds MemberTable.Witness as JSON. It exists only at feature level 1 and above.
-const metaWitness = "mwitness"
+const (
+	// metaWitness holds MemberTable.Witness as JSON. It exists only from witnessLevel.
+	metaWitness = "mwitness"
+	// witnessLevel is the feature level from which members store the setting.
+	witnessLevel = 1
+)
 
 // WitnessSetting names the location of the cluster's witness. See witnessctl.Setting, which has the
 // same fields.
@@ -21,7 +25,9 @@ type WitnessSetting struct {
 func (s *Store) checkWitness(w *WitnessSetting) error {
 	switch {
 	case w == nil:
-	case s.FeatureLevel() < 1:
+		return nil
+	case s.FeatureLevel() < witnessLevel:
+		// An older member would ignore the setting, and store another member table.
 		return ErrFeatureLevel
 	case len(w.Location) > maxURLBytes || len(w.Previous) > maxURLBytes:
 		return ErrInvalidRequest
@@ -36,6 +42,7 @@ func writeWitness(b pebbledb.Batch, w *WitnessSetting) error {
 	return writeJSON(b, metaWitness, "witness setting", w)
 }
 
+// readWitness returns nil if the cluster has never had a witness.
 func readWitness(db pebbledb.Reader) (*WitnessSetting, error) {
 	var w *WitnessSetting
 	err := readJSON(db, metaWitness, "witness setting", &w)

@@ -66,7 +66,8 @@ func TestWriteStallCountsTheTablesFromBeforeARestart(t *testing.T) {
 	defer mustClose(t, s)
 	stall := &s.current.monitor.stall
 	stall.compactionEnded = make(chan struct{}, 1)
-	if write(s, 1); stall.checkAt == 0 || stall.checkAt > maxSublevels-before {
+	write(s, 1)
+	if stall.checkAt == 0 || stall.checkAt > maxSublevels-before {
 		t.Errorf("the next check of the depth is after %d flushes", stall.checkAt)
 	}
 }

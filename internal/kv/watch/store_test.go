@@ -101,10 +101,10 @@ func text(e mvcc.Event) string {
 		e.Revision)
 }
 
-// TestR17SlowReadersOfARealStore runs clients of different speeds against a real store that is
+// TestSlowReadersOfARealStore runs clients of different speeds against a real store that is
 // written and compacted, with a very small ring. Each must receive all events in order, or a
 // compaction error that is justified.
-func TestR17SlowReadersOfARealStore(t *testing.T) {
+func TestSlowReadersOfARealStore(t *testing.T) {
 	seeds := uint64(12)
 	if testing.Short() {
 		seeds = 4

@@ -70,8 +70,9 @@ func TestIDs(t *testing.T) {
 	}
 }
 
-// TestR15 checks that a progress notification is sent only after all events up to its revision.
-func TestR15(t *testing.T) {
+// TestProgressFollowsAllEarlierEvents checks that a progress notification is sent only after all
+// events up to its revision.
+func TestProgressFollowsAllEarlierEvents(t *testing.T) {
 	w := newWorld(Options{})
 	s := w.hub.NewStream()
 	defer s.Close()
@@ -136,9 +137,9 @@ func TestDeferredProgressDoesNotBlock(t *testing.T) {
 		"0 at 5: b=1@5", "1 at 3: a=1@3", "1 at 5: a=1@4", "-1 at 5:", "-1 at 5:")
 }
 
-// TestR16 checks that a watcher resumes at its own revision after a snapshot installation, without
-// duplicates or gaps.
-func TestR16(t *testing.T) {
+// TestWatcherResumesAfterASnapshot checks that a watcher resumes at its own revision after a
+// snapshot installation, without duplicates or gaps.
+func TestWatcherResumesAfterASnapshot(t *testing.T) {
 	w := newWorld(Options{})
 	s := w.hub.NewStream()
 	defer s.Close()
@@ -159,9 +160,9 @@ func TestR16(t *testing.T) {
 	want(t, s, "0 at 10: a=9@10", "2 at 10: a=9@10")
 }
 
-// TestR17 checks that a slow watcher either continues from history or gets a compaction error, and
-// never misses events silently.
-func TestR17(t *testing.T) {
+// TestSlowWatcherMissesNoEventSilently checks that a slow watcher either continues from history or
+// gets a compaction error, and never misses events silently.
+func TestSlowWatcherMissesNoEventSilently(t *testing.T) {
 	w := newWorld(Options{RingBytes: 3 * 165, ResponseBytes: 300})
 	s := w.hub.NewStream()
 	defer s.Close()
@@ -190,9 +191,9 @@ func TestR17(t *testing.T) {
 	want(t, s, "1 at 14: b=x@14", "3 at 14: b=x@14")
 }
 
-// TestR18 checks that start revisions are validated, and that a watcher with a future one receives
-// no earlier events.
-func TestR18(t *testing.T) {
+// TestStartRevisionIsValidated checks that start revisions are validated, and that a watcher with a
+// future one receives no earlier events.
+func TestStartRevisionIsValidated(t *testing.T) {
 	w := newWorld(Options{})
 	s := w.hub.NewStream()
 	defer s.Close()

@@ -53,7 +53,7 @@ func UnguardedIn(version string) auth.Unguarded {
 	if !ok || r.patch >= FirstGuardedPatch(r.minor) {
 		return auth.Unguarded{}
 	}
-	return auth.Unguarded{Basic: true, Maintenance: r.minor <= oldestMinor}
+	return auth.Unguarded{Basic: true, Maintenance: r.minor <= oldestMinor, Disruptive: true}
 }
 
 // FirstGuardedPatch returns the first patch release of etcd 3.minor without unguarded requests.

@@ -1,11 +1,14 @@
 package etcdfollow
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/migration/etcddir"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // Blockers describes the problems that keep this member from cutting over, with their remedies.
@@ -13,8 +16,15 @@ func (m *Member) Blockers() (all []string) {
 	if err := m.v2Err.Load(); err != nil {
 		all = append(all, (*err).Error())
 	}
-	for _, p := range m.Peers() {
+	peers := m.Peers()
+	// While etcd runs, a member that is down is only being replaced.
+	isDue := !m.cfg.Hold &&
+		!slices.ContainsFunc(peers, func(p Peer) bool { return p.Reachable && p.Kind == Etcd })
+	for _, p := range peers {
 		switch {
+		case !p.Reachable && isDue:
+			all = append(all, fmt.Sprintf("member %s is not reachable at its peer URL: start it, "+
+				"or open its peer port", m.nameOf(p.ID)))
 		case !p.Reachable:
 		case p.Kind == Kvorum && p.NativeErr != nil:
 			all = append(all, fmt.Sprintf("member %s is not reachable with Kvorum's protocol "+
@@ -26,6 +36,12 @@ func (m *Member) Blockers() (all []string) {
 		}
 	}
 	return all
+}
+
+// nameOf returns the name of a member, or its ID if it has not started yet.
+func (m *Member) nameOf(id group.MemberID) string {
+	row, _ := m.cfg.Store.MemberTable().Lookup(id)
+	return cmp.Or(row.Name, id.String())
 }
 
 // errV2Data is the reason why a member neither cuts over nor rewrites etcd's database. Only etcd's

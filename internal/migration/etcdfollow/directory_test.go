@@ -56,9 +56,9 @@ func crashImages(mem *vfs.MemFS, do func(vfs.FS)) (images []vfs.FS) {
 	return append(images, mem.CrashClone(vfs.CrashCloneCfg{}))
 }
 
-// TestR42CutoverCrash checks that a crash at any step leaves either a follower that etcd can
+// TestCutoverCrash checks that a crash at any step leaves either a follower that etcd can
 // replace, or a member with the same term, vote and entries on which etcd cannot start.
-func TestR42CutoverCrash(t *testing.T) {
+func TestCutoverCrash(t *testing.T) {
 	mem := etcdDirectory(t, 1, twoURLs, encode(put("a", 1)), encode(put("b", 1)))
 	dir, s := openStore(t, mem, nil)
 	must(t, s.Close(), dir.Close())

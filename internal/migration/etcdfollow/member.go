@@ -73,6 +73,7 @@ type Member struct {
 	wal       *etcddir.Writer
 	transport *etcdpeer.Transport
 	requests  requestQueue
+	restart   restart
 	// events carries functions that run calls with the core.
 	events chan func(*core)
 
@@ -142,6 +143,11 @@ func Open(cfg Config) (*Member, error) {
 		return nil, errors.Join(err, m.wal.Close())
 	}
 	m.recordV2Data(v2)
+	log := m.LogStatus()
+	m.restart = restart{
+		committed: c.committed(), last: log.Last, lastTerm: log.LastTerm,
+		replayed: make(chan struct{}),
+	}
 	c.cutover.blocked = m.v2Err.Load() != nil
 	m.status.Store(&statusChange{c.status(), make(chan struct{})})
 	m.transport = etcdpeer.New(etcdpeer.Config{
@@ -196,9 +202,11 @@ func (m *Member) LeaderChanged() (group.MemberID, <-chan struct{}) {
 // Status is like replica.Member.Status, without the sizes of the log.
 func (m *Member) Status() replica.Status {
 	pos := m.cfg.Store.Position()
+	_, unconfirmed := m.unconfirmed()
 	return replica.Status{
 		Status: m.Leadership(), Applied: pos.Index, Config: pos.Config,
 		ConfigIndex: pos.ConfigIndex, Queued: int(m.requests.proposalCount.Load()),
+		Unconfirmed: unconfirmed,
 	}
 }
 

@@ -22,7 +22,7 @@ import (
 	"github.com/kvorum/kvorum/replica"
 )
 
-func TestR40WritesSurviveAPowerCut(t *testing.T) {
+func TestWritesSurviveAPowerCut(t *testing.T) {
 	all := newCluster(t)
 	startAll(all...)
 	for round := range int64(3) {
@@ -162,6 +162,19 @@ func TestHoldOfASingleMember(t *testing.T) {
 	m.start()
 	if <-m.Done(); !errors.Is(m.Err(), ErrCutOver) || m.cfg.Store.Revision() != 2 {
 		t.Errorf("without the hold: %v at revision %d", m.Err(), m.cfg.Store.Revision())
+	}
+}
+
+func TestUnreachableMemberIsNamedAsABlocker(t *testing.T) {
+	all := newCluster(t)
+	all[0].configure = func(c *Config) { c.Hold = false }
+	startAll(all[:2]...)
+	eventually(t, "a blocker that names only the third member", func() bool {
+		got := all[0].Blockers()
+		return len(got) == 1 && strings.Contains(got[0], all[0].nameOf(3)+" is not reachable")
+	})
+	if got := all[1].Blockers(); len(got) > 0 {
+		t.Errorf("a member that holds the cutover reports %q", got)
 	}
 }
 

@@ -39,6 +39,7 @@ func (m *Member) run(c *core, v2 etcddir.V2Data) {
 	next, applied := m.wal.LastSnapshot().Index+1, uint64(c.applied.Index)
 	m.running.Go(func() { m.runCheckpoints(next, applied) })
 	err := l.serve()
+	m.endReplay()
 	m.cancel(err)
 	m.leaving.Store(errors.Is(err, ErrCutOver))
 	if m.cfg.Native != nil { // so that a peer that cuts over first waits for this member
@@ -157,6 +158,9 @@ func (l *loop) drain() error {
 	l.publish(status)
 	if status.Leader != 0 && c.silence() == 0 {
 		l.contact.Store(time.Now().UnixNano())
+	}
+	if c.applied.Index >= l.restart.committed {
+		l.endReplay()
 	}
 	if status.CommittedInTerm && !l.isReady() {
 		close(l.ready)

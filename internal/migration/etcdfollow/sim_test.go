@@ -57,9 +57,9 @@ func (w *world) heal() {
 	}
 }
 
-// TestR42MigrationWithFaults checks the invariants in world_test.go under crashes, power cuts,
+// TestMigrationWithFaults checks the invariants in world_test.go under crashes, power cuts,
 // partitions, rollbacks and interrupted cutovers. Afterward the migration must be able to finish.
-func TestR42MigrationWithFaults(t *testing.T) {
+func TestMigrationWithFaults(t *testing.T) {
 	counts := map[string]int{}
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		w := newWorld(t, seed, 2+int(seed%4), int(seed/4%2))
@@ -151,9 +151,9 @@ var (
 	lastEtcd = map[int][]int{3: {2}, 5: {4}}
 )
 
-// TestR41LeaderLoss checks that writes through Kvorum members survive the loss of an etcd leader,
+// TestLeaderLoss checks that writes through Kvorum members survive the loss of an etcd leader,
 // and that the cluster does not cut over.
-func TestR41LeaderLoss(t *testing.T) {
+func TestLeaderLoss(t *testing.T) {
 	for _, powerCut := range []bool{false, true} {
 		t.Run(fmt.Sprint("power cut ", powerCut), func(t *testing.T) {
 			mixes(t, allMixes, func(w *world) {
@@ -171,9 +171,9 @@ func TestR41LeaderLoss(t *testing.T) {
 	}
 }
 
-// TestR41WriteInFlightAtTheCutover checks the outcome of a write that is in a member's log, but not
+// TestWriteInFlightAtTheCutover checks the outcome of a write that is in a member's log, but not
 // yet committed, when the member follows a peer that has cut over.
-func TestR41WriteInFlightAtTheCutover(t *testing.T) {
+func TestWriteInFlightAtTheCutover(t *testing.T) {
 	mixes(t, map[int][]int{3: {2}}, func(w *world) {
 		voters := slices.DeleteFunc(slices.Clone(w.nodes[:3]), func(n *node) bool {
 			return n.kind != Kvorum
@@ -227,9 +227,9 @@ func TestHeartbeatResponsesDoNotRereadTheLog(t *testing.T) {
 	}
 }
 
-// TestR43LossOfTheLastEtcd checks that the last etcd member can be down or partitioned for long,
+// TestLossOfTheLastEtcd checks that the last etcd member can be down or partitioned for long,
 // and that all members can then be rolled back.
-func TestR43LossOfTheLastEtcd(t *testing.T) {
+func TestLossOfTheLastEtcd(t *testing.T) {
 	mixes(t, lastEtcd, func(w *world) {
 		n := w.leader()
 		if w.seed%2 == 0 {
@@ -252,8 +252,8 @@ func TestR43LossOfTheLastEtcd(t *testing.T) {
 	})
 }
 
-// TestR43LastReplacement checks that the cutover follows the last replacement without waiting.
-func TestR43LastReplacement(t *testing.T) {
+// TestLastReplacement checks that the cutover follows the last replacement without waiting.
+func TestLastReplacement(t *testing.T) {
 	mixes(t, lastEtcd, func(w *world) {
 		w.replace(w.leader(), Kvorum)
 		w.await("the cutover", 2*timeoutMillis, w.allNative)
@@ -262,9 +262,9 @@ func TestR43LastReplacement(t *testing.T) {
 	})
 }
 
-// TestR42FaultDuringTheCutover checks the pause if a member is lost while some members have cut
+// TestFaultDuringTheCutover checks the pause if a member is lost while some members have cut
 // over and others have not.
-func TestR42FaultDuringTheCutover(t *testing.T) {
+func TestFaultDuringTheCutover(t *testing.T) {
 	mixes(t, lastEtcd, func(w *world) {
 		last := w.leader()
 		w.shutDown(last)
@@ -287,8 +287,8 @@ func TestR42FaultDuringTheCutover(t *testing.T) {
 	})
 }
 
-// TestR43HoldByOneMember checks that the hold of any member, even a learner, prevents the cutover.
-func TestR43HoldByOneMember(t *testing.T) {
+// TestHoldByOneMember checks that the hold of any member, even a learner, prevents the cutover.
+func TestHoldByOneMember(t *testing.T) {
 	mixes(t, lastEtcd, func(w *world) {
 		held := w.nodes[len(w.nodes)-1]
 		held.core.hold = true
@@ -302,9 +302,9 @@ func TestR43HoldByOneMember(t *testing.T) {
 	})
 }
 
-// TestR43HoldOfAMemberThatIsDown checks that a member holds the cutover although no other member
+// TestHoldOfAMemberThatIsDown checks that a member holds the cutover although no other member
 // has seen its flag, and that it does not follow a peer that has cut over.
-func TestR43HoldOfAMemberThatIsDown(t *testing.T) {
+func TestHoldOfAMemberThatIsDown(t *testing.T) {
 	mixes(t, lastEtcd, func(w *world) {
 		held := w.nodes[len(w.nodes)-1]
 		w.stop(held, false)
@@ -326,9 +326,9 @@ func TestR43HoldOfAMemberThatIsDown(t *testing.T) {
 	})
 }
 
-// TestR43NativeProtocolIsTested checks that the cutover waits until Kvorum's protocol reaches every
+// TestNativeProtocolIsTested checks that the cutover waits until Kvorum's protocol reaches every
 // member.
-func TestR43NativeProtocolIsTested(t *testing.T) {
+func TestNativeProtocolIsTested(t *testing.T) {
 	mixes(t, lastEtcd, func(w *world) {
 		n := w.nodes[w.rng.IntN(len(w.nodes))]
 		n.proxied = true
@@ -342,9 +342,9 @@ func TestR43NativeProtocolIsTested(t *testing.T) {
 	})
 }
 
-// TestR43MinorityStaysWithEtcd checks that a member does not follow a lone peer that has cut over,
+// TestMinorityStaysWithEtcd checks that a member does not follow a lone peer that has cut over,
 // because the etcd members need its vote.
-func TestR43MinorityStaysWithEtcd(t *testing.T) {
+func TestMinorityStaysWithEtcd(t *testing.T) {
 	mixes(t, map[int][]int{5: {2}}, func(w *world) {
 		n := w.nodes[slices.IndexFunc(w.nodes, func(n *node) bool { return n.kind == Kvorum })]
 		w.stop(n, false)

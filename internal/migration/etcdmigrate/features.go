@@ -19,7 +19,7 @@ import (
 func featuresOf(view *store.Export) etcdsnap.Features {
 	f := etcdsnap.Features{
 		Level: view.FeatureLevel(), Catalog: view.Catalog().Records,
-		Autopilot: view.Autopilot().HasRun(),
+		Autopilot: view.Autopilot().HasRun(), Revocations: view.Revocations(),
 	}
 	for _, q := range view.Quotas() {
 		f.Quotas = append(f.Quotas, etcdsnap.Quota{

@@ -12,8 +12,8 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -66,9 +66,11 @@ func (f *SnapshotFile) String() string { return f.Path }
 // Describe implements restore.Source.
 func (f *SnapshotFile) Describe(ctx context.Context) (e restore.Extent, err error) {
 	err = f.read(ctx, func(r *etcdsnap.Reader) error {
-		head, err := r.Head()
-		e.Revision = max(head.ScheduledCompact, head.FinishedCompact)
-		return err
+		head, err1 := r.Head()
+		last, err2 := r.LastRevision()
+		// A compaction can remove the last deletion.
+		e.Revision = max(last, head.ScheduledCompact, head.FinishedCompact)
+		return errors.Join(err1, err2)
 	})
 	return e, err
 }
@@ -83,13 +85,14 @@ func (f *SnapshotFile) Load(ctx context.Context, opts store.Options) (*restore.L
 		if features, err = r.Features(); err != nil {
 			return err
 		}
-		return f.convert(r, opts, features.Level)
+		return f.convert(r, opts, features)
 	})
 	if err != nil {
 		return nil, err
 	}
 	l := &restore.Loaded{Outside: restore.Settings{Catalog: features.Catalog}}
 	l.Cluster, l.Outside.Autopilot = features.Cluster, features.Autopilot
+	l.Outside.Revocations = features.Revocations
 	if w := features.Witness; w != nil {
 		l.Outside.Witness = restore.Witness{
 			Cluster: l.Cluster,
@@ -116,30 +119,59 @@ func (f *SnapshotFile) check(r *etcdsnap.Reader, opts store.Options) error {
 		return nil
 	}
 	return r.CheckHash(func(n int64) {
-		f.show("%s of %s checked", budget.FormatSize(n), budget.FormatSize(r.SizeBytes()))
+		f.show("%s of %s checked", terminal.Size(n), terminal.Size(r.SizeBytes()))
 	})
 }
 
 // convert creates a database without members.
-func (f *SnapshotFile) convert(r *etcdsnap.Reader, opts store.Options, level uint64) error {
+func (f *SnapshotFile) convert(
+	r *etcdsnap.Reader, opts store.Options, features etcdsnap.Features,
+) error {
 	head, err := r.Head()
 	if err != nil {
 		return err
 	}
 	f.Compacted = max(head.ScheduledCompact, head.FinishedCompact)
 	how := fillOptions{progress: func(n int64) { f.show("%d revisions imported", n) }}
-	if level > 0 {
+	if features.Level > 0 {
 		how.sources = newAttributionCursor(r)
 		defer how.sources.stop()
 	}
 	_, err = store.CreateFrom(opts, group.Position{}, nil, f.Compacted,
 		head.FinishedCompact == f.Compacted, func(into *store.Import) (err error) {
-			if err = into.SetFeatureLevel(level); err == nil {
+			if err = importVersions(into, r, features); err == nil {
 				f.Contents, err = fill(into, r, how)
 			}
 			return err
 		})
 	return err
+}
+
+// importVersions sets the feature level, and the release of etcd that the cluster imitates.
+func importVersions(into *store.Import, r *etcdsnap.Reader, features etcdsnap.Features) error {
+	if err := into.SetFeatureLevel(features.Level); err != nil {
+		return err
+	}
+	version, err := r.ClusterVersion()
+	if err != nil {
+		return err
+	}
+	if v, err := store.ParseVersion(version); err == nil && v.Minor >= 7 {
+		return into.ImitateNoRelease()
+	}
+	if features.EtcdRelease == "" {
+		return nil
+	}
+	release, err := store.ParseOlderEtcd(features.EtcdRelease)
+	if err != nil {
+		return fmt.Errorf("the snapshot's cluster imitates an unknown etcd: %w: restore it with "+
+			"the Kvorum version that wrote it", err)
+	}
+	// An etcd that was restored from such a snapshot keeps the record, also after an upgrade.
+	if version != release.MajorMinor().String() {
+		return nil
+	}
+	return into.AdoptEtcdRelease(release)
 }
 
 func (f *SnapshotFile) show(format string, args ...any) {

@@ -3,6 +3,8 @@ package config
 import (
 	"fmt"
 	"strings"
+
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // readArguments parses a command line as Go's flag package does. It accepts -name and --name, with
@@ -103,6 +105,6 @@ func (s *settings) didYouMean(name string) string {
 	for i := range table {
 		names = append(names, table[i].Name)
 	}
-	nearest, _ := Nearest(name, names)
+	nearest, _ := textutil.Nearest(name, names)
 	return ", did you mean --" + nearest + "?"
 }

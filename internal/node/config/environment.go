@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // ignoredVariables have etcd's prefix but are not flags. They cause no warning.
@@ -41,7 +43,8 @@ func (s *settings) eachVariable(
 					return err
 				}
 			case prefix == etcdPrefix:
-				s.noteUnapplied(name, "the variable", variable, "is unknown")
+				s.unknown = append(s.unknown,
+					unknownSetting{name, text, "the variable " + variable})
 				s.warn("unrecognized environment variable", "environment-variable", variable)
 			default:
 				if suggestion := misspelled(name); suggestion != nil {
@@ -60,7 +63,7 @@ func (s *settings) eachVariable(
 // defines KVORUM_PORT and others for a service named kvorum.
 func misspelled(name string) *Flag {
 	for i := range table {
-		if f := &table[i]; f.Group != Program && Distance(name, f.Name) <= len(name)/4 {
+		if f := &table[i]; f.Group != Program && textutil.Distance(name, f.Name) <= len(name)/4 {
 			return f
 		}
 	}

@@ -13,6 +13,8 @@ import (
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // blocks maps the nested sections of a configuration file to their keys, and those to flag names. A
@@ -244,7 +246,12 @@ func (s *settings) setFromKey(key string, node *yaml.Node) error {
 // keys, and files from guides and tools often contain some.
 func (s *settings) ignoreKey(node *yaml.Node, key, nearest string) {
 	if !isNull(node) {
-		s.noteUnapplied(key, "the key", key, "on line", strconv.Itoa(node.Line), "is unknown")
+		text, err := nodeText(node)
+		if err != nil { // a block
+			text = "?"
+		}
+		s.unknown = append(s.unknown,
+			unknownSetting{key, text, fmt.Sprintf("the key %s on line %d", key, node.Line)})
 	}
 	s.notices = append(s.notices, Notice{
 		Warn: true, Message: "ignoring an unknown key in the configuration file",
@@ -267,7 +274,7 @@ func keysOf[V any](m map[string]V) []string {
 }
 
 func nearestKey(key string, keys []string) string {
-	nearest, _ := Nearest(key, keys)
+	nearest, _ := textutil.Nearest(key, keys)
 	return nearest
 }
 

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 )
 
@@ -74,7 +75,7 @@ func fileKey(name string) string {
 // Explain adds a note about the configuration file to a startup error that recommends flags,
 // because flags on the command line would have no effect while a file is in use.
 func (c *Config) Explain(err error) error {
-	if err == nil || c.Path == "" || !strings.Contains(err.Error(), "--") {
+	if err == nil || c.Path == "" || !mentionsMemberFlag(err.Error()) {
 		return err
 	}
 	note := "make the change in " + c.Path + ", where each flag is a key without the dashes"
@@ -82,4 +83,16 @@ func (c *Config) Explain(err error) error {
 		note += "; ignored because of this file: " + strings.Join(c.overridden, ", ")
 	}
 	return fmt.Errorf("%w (%s)", err, note)
+}
+
+var quotedCommand = regexp.MustCompile(`"kvorum [^"]*"`)
+
+// mentionsMemberFlag reports whether text has a flag that does not belong to another command.
+func mentionsMemberFlag(text string) bool {
+	for _, command := range quotedCommand.FindAllString(text, -1) {
+		if !strings.HasPrefix(command, `"kvorum serve`) {
+			text = strings.Replace(text, command, "", 1)
+		}
+	}
+	return strings.Contains(text, "--")
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // gate is a feature gate of etcd 3.7, or one that is proposed for 3.8.
@@ -76,7 +78,7 @@ func parseGates(text string) (map[string]bool, error) {
 				strings.TrimSpace(value))
 		}
 		if findGate(name) == nil {
-			nearest, _ := Nearest(name, gateList())
+			nearest, _ := textutil.Nearest(name, gateList())
 			return nil, fmt.Errorf("unrecognized feature gate: %s, did you mean %s?", name, nearest)
 		}
 		given[name] = on

@@ -131,6 +131,20 @@ func TestErrorNamesTheFile(t *testing.T) {
 	}
 }
 
+func TestErrorNamesTheFileOnlyForFlagsOfTheMember(t *testing.T) {
+	flags := &Config{Path: "etcd.yml"}
+	for text, want := range map[string]bool{
+		`run "kvorum recover --salvage"`:                   false,
+		`run "kvorum set-aside DIR --all", and set --join`: true,
+		`run "kvorum serve --force-new-cluster"`:           true,
+	} {
+		got := flags.Explain(errors.New(text))
+		if strings.Contains(got.Error(), "etcd.yml") != want {
+			t.Errorf("got %v", got)
+		}
+	}
+}
+
 func TestErrorOmitsVariableThatTheFileSets(t *testing.T) {
 	flags, err := Load(Input{
 		Arguments:   []string{"--config-file=kvorum.yaml"},

@@ -123,6 +123,7 @@ func Load(in Input) (*Config, error) {
 			return nil, err
 		}
 	}
+	given.noteUnknown()
 	c := &Config{
 		dialect: in.Dialect, values: make(map[string]value), Notices: given.notices,
 		Path: given.path, removed: given.removed, overridden: given.overridden,
@@ -328,6 +329,7 @@ type settings struct {
 	overridden []string
 	mentioned  []string
 	unapplied  []string
+	unknown    []unknownSetting
 }
 
 func (s *settings) warn(message string, attributes ...any) {
@@ -449,4 +451,9 @@ func bothSpellings(a, b, name string) error {
 	}
 	return fmt.Errorf("cannot set --%s and --%s at the same time, please use --%s only", old, name,
 		name)
+}
+
+// LoadFlags reads a member's flags from args, the process's environment and the configuration file.
+func LoadFlags(dialect Dialect, args []string) (*Config, error) {
+	return Load(Input{Dialect: dialect, Arguments: args, Environment: os.Environ()})
 }

@@ -112,7 +112,7 @@ func (s *builder) build() (*node.Config, error) {
 	}
 	s.started = node.Started(vfs.Default, s.Server.DataDir) &&
 		(s.Set == nil || !node.WasRemoved(vfs.Default, s.Server.DataDir))
-	if err := cmp.Or(s.checkFirstStart(), s.addSecrets()); err != nil {
+	if err := s.checkFirstStart(); err != nil {
 		return nil, err
 	}
 	var err error
@@ -125,7 +125,7 @@ func (s *builder) build() (*node.Config, error) {
 	if f.Gate("SetMemberLocalAddr") {
 		s.Server.PeerDialer.LocalAddr = localPeerAddr(s.Server.InitialCluster[name])
 	}
-	if err := s.addAutopilot(); err != nil {
+	if err := cmp.Or(s.addAutopilot(), s.addSecrets()); err != nil {
 		return nil, err
 	}
 	s.Entry.Existing = f.Text("initial-cluster-state") == "existing"

@@ -28,6 +28,12 @@ func (c *Config) secret(name string) secret.Value {
 func (s *builder) addSecrets() error {
 	var passwordErr, keyErr error
 	s.RootPassword, passwordErr = s.flags.rootPassword()
+	// Only the other members can tell whether this one is new, or has lost its disk.
+	if passwordErr != nil && s.Server.Autopilot && s.HasPeers && !s.started && !s.forCommand {
+		s.flags.Warn("a secret is invalid, so this member starts only to replace a lost one",
+			"error", passwordErr.Error())
+		s.RootPasswordErr, passwordErr = passwordErr, nil
+	}
 	if s.Server.Archive != nil {
 		keyErr = s.flags.checkArchiveKey()
 	}

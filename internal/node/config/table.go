@@ -645,21 +645,22 @@ var table = []Flag{
 	},
 	{
 		Name: "etcd-version", Group: Own,
-		Help: "Exact version of the etcd being replaced, such as 3.5.21, if no etcd member " +
-			"is running; selects the rules for authentication and for replaying etcd's log",
+		Help: "Release of etcd, such as 3.5.21, that a new cluster imitates, or that is being " +
+			"replaced if no etcd member is running; selects the authentication rules, the JSON " +
+			"errors and the rules for replaying etcd's log",
 		field: func(c *node.Config) any { return &c.Server.EtcdVersion },
 	},
 	{
 		Name: "strict-auth", Kind: Bool, Group: Own, Default: "false",
 		NoEtcdVariable: true,
-		Help: "Require credentials for all requests, even if the cluster was migrated from an " +
+		Help: "Require credentials for all requests, even if the cluster imitates an " +
 			"etcd before 3.5.28 or 3.6.9, which serves some without them",
 		field: func(c *node.Config) any { return &c.Server.StrictAuth },
 	},
 	{
 		Name: "raise-cluster-version", Kind: Bool, Group: Own, Default: "false",
 		NoEtcdVariable: true,
-		Help: "After a migration from etcd 3.5 or 3.6, permanently raise the cluster version to " +
+		Help: "If the cluster imitates etcd 3.5 or 3.6, permanently raise its version to " +
 			"3.7; implies --strict-auth, and the older etcd cannot restore later snapshots",
 		field: func(c *node.Config) any { return &c.Server.RaiseClusterVersion },
 	},
@@ -776,7 +777,7 @@ var table = []Flag{
 	{
 		Name: "autopilot", Kind: Bool, Group: Own, Default: "false", Common: true,
 		Help: "Replace members that have lost their data, derive the quota from the members' " +
-			"disks and memory, compact the history near the quota, and clear the NOSPACE alarm; " +
+			"disks, compact the history near the quota, and clear the NOSPACE alarm; " +
 			"set it on all members",
 		Embeddable: true,
 		field:      func(c *node.Config) any { return &c.Server.Autopilot },

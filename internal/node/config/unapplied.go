@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strconv"
@@ -30,6 +31,39 @@ func (s *settings) noteUnapplied(name string, words ...string) {
 		s.unapplied = append(s.unapplied, strings.Join(words, " "))
 	}
 }
+
+// unknownSetting is a key or a variable that no flag has.
+type unknownSetting struct {
+	// name is the key, with its block if it has one, or the variable in the form of a flag.
+	name, text string
+	// where names it for the operator.
+	where string
+}
+
+// noteUnknown calls noteUnapplied for the unknown settings, once all known ones have been read. It
+// omits those that would change nothing. Many guides have the ca-file of etcd 2 beside
+// trusted-ca-file, or a flag's whole name in its block.
+func (s *settings) noteUnknown() {
+	for _, u := range s.unknown {
+		block, key, inBlock := strings.Cut(u.name, ".")
+		if !inBlock {
+			key = u.name
+		}
+		key = obsoleteCAFile.ReplaceAllString(key, "${1}trusted-ca-file")
+		if f := Lookup(cmp.Or(blocks[block][key], key)); f != nil {
+			used := f.Default
+			if given := s.find(f.Name); given != nil {
+				used = given.text
+			}
+			if f.isSame(yamlBool(u.text), used) {
+				continue
+			}
+		}
+		s.noteUnapplied(u.name, u.where, "is unknown")
+	}
+}
+
+var obsoleteCAFile = regexp.MustCompile(`^(peer-)?ca-file$`)
 
 // isSame reports whether two texts are the same value of f. A boolean has several spellings.
 func (f *Flag) isSame(a, b string) bool {

@@ -21,6 +21,8 @@ type Difference struct {
 	Installed, Next string
 	// Kept is set if the installed value is the operator's own, and therefore stays.
 	Kept bool
+	// Conflicts is set if that value is kept although the generated one has changed too.
+	Conflicts bool
 }
 
 // memberFlag matches the flags that give a member its identity and its addresses.
@@ -54,7 +56,8 @@ func Update(base, next, installed []byte) (merged []byte, all []Difference, _ er
 		}
 		all = append(all, Difference{
 			Key: name, Installed: current.display(name), Next: proposed.display(name),
-			Kept: isEdited,
+			Kept:      isEdited,
+			Conflicts: isEdited && len(base) > 0 && !proposed.equal(old.settings[name]),
 		})
 		if !isEdited {
 			own.set(name, proposed)
@@ -69,6 +72,30 @@ func Update(base, next, installed []byte) (merged []byte, all []Difference, _ er
 	}
 	merged, err = own.encode(expected)
 	return merged, all, err
+}
+
+// IsTruncated reports whether an installed file has lost its end, as in an edit on a full disk.
+// Update would take the missing settings for ones that the operator has removed. base is as for
+// Update. An operator may also delete the last lines, but not the member's identity or addresses.
+func IsTruncated(base, installed []byte) bool {
+	text := bytes.TrimRight(installed, "\x00")
+	own, err := parseDocument(text)
+	if err == nil && len(own.settings) == 0 {
+		return true
+	}
+	old, baseErr := parseDocument(base)
+	if baseErr != nil || !bytes.HasPrefix(base, text) {
+		return false
+	}
+	if err != nil {
+		return true
+	}
+	for name, setting := range old.settings {
+		if memberFlag.MatchString(name) && !setting.equal(own.settings[name]) {
+			return true
+		}
+	}
+	return false
 }
 
 // document is a configuration file that can be edited.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/node"
+	"github.com/kvorum/kvorum/internal/ops/devcluster/agent"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/server/handshake"
@@ -36,6 +37,13 @@ func runMembers(ctx context.Context, cfg node.Config, opened chan<- *node.Node) 
 		last.Err = fmt.Errorf("%w: %s", autopilot.ErrNeedsRepair, reason)
 		_ = os.Unsetenv(damageVariable)
 	}
+	up, err := agent.Attach(cfg.Server.Name)
+	if err != nil {
+		return err
+	}
+	if up != nil {
+		cfg.Up = up
+	}
 	var probes probeServer
 	defer probes.start(cfg.Server.Logger)()
 	for removed := false; ; {
@@ -48,6 +56,9 @@ func runMembers(ctx context.Context, cfg node.Config, opened chan<- *node.Node) 
 		cause := err
 		if err == nil {
 			opened <- member
+			if up != nil {
+				up.Follow(member.Local())
+			}
 			probes.member.Store(member)
 			err = serveUntilDone(ctx, member, cfg.Server.Logger)
 			probes.member.Store(nil)

@@ -5,6 +5,7 @@ import (
 	"os/exec"
 
 	"github.com/kvorum/kvorum/internal/util/procgroup"
+	"github.com/kvorum/kvorum/internal/util/secret"
 )
 
 // execute replaces this process with a new run of the program, with the original arguments. It
@@ -14,7 +15,7 @@ func execute(environment []string) error {
 	if err != nil {
 		return err
 	}
-	return procgroup.Exec(program, arguments, environment)
+	return procgroup.Exec(program, secret.OriginalArguments(), environment)
 }
 
 // ownPath returns the path of this executable. It prefers the path by which the program was

@@ -19,6 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/internal/startup"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
+	"github.com/kvorum/kvorum/internal/util/procgroup"
 )
 
 // shutdownTimeout limits the graceful shutdown of a member.
@@ -38,7 +39,7 @@ type Streams struct {
 // settings, such as logging.
 func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Streams) error {
 	// Log rotation and certificate renewal send SIGHUP, often to all members at the same time.
-	ctx, stopSignals := notifyTerminalClosed(ctx, syscall.SIGHUP)
+	ctx, stopSignals := procgroup.NotifyTerminalClosed(ctx)
 	defer stopSignals()
 	logger, closeLogs, err := openLogs(flags, std)
 	if err != nil {

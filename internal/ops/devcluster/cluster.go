@@ -73,6 +73,8 @@ type Cluster struct {
 	command func(i int) []string
 	lock    io.Closer
 	control *control // nil before Start
+	agents  agents
+	links   links
 
 	// mu is held for the duration of each action.
 	mu      sync.Mutex
@@ -87,6 +89,8 @@ type NodeState struct {
 	PID    int    `json:"pid,omitempty"`
 	Client string `json:"client_url"`
 	Peer   string `json:"peer_url"`
+	// Links holds "cut" or a delay for each node to which this one's link is not intact.
+	Links map[string]string `json:"links,omitempty"`
 }
 
 // Open opens the cluster in a directory, or creates a new one. No member runs until Start is
@@ -149,6 +153,8 @@ func Open(cfg Config) (*Cluster, error) {
 
 func newCluster(dir string, l *layout, log *nodeLog, command func(int) []string) *Cluster {
 	c := &Cluster{dir: dir, log: log, command: command}
+	c.agents.attached, c.agents.names = make(map[string]*attachment), make(map[string]string)
+	c.links.faulty = make(map[string]map[string]Link)
 	c.layout.Store(l)
 	for i := range l.Nodes {
 		c.members = append(c.members, c.newMember(i))
@@ -201,6 +207,7 @@ func (c *Cluster) Start(ctx context.Context) error {
 	if err := c.waitForQuorum(ctx); err != nil {
 		return cmp.Or(ctx.Err(), fmt.Errorf("up: %w", err))
 	}
+	c.catchUp(ctx)
 	return nil
 }
 
@@ -228,7 +235,7 @@ func (c *Cluster) States() []NodeState {
 		}
 		out = append(out, NodeState{
 			Name: n.Name, State: string(c.members[i].State()), PID: c.members[i].PID(),
-			Client: n.clientURL(), Peer: n.peerURL(),
+			Client: n.clientURL(), Peer: n.peerURL(), Links: Faults(c.links.from(n.Name)),
 		})
 	}
 	return out
@@ -302,6 +309,9 @@ func (c *Cluster) startLocked(i int, more launch) error {
 		return fmt.Errorf("start %s: kvorum up is shutting down", m.Name)
 	}
 	m.Command, m.Env = c.command(i), more.env
+	if c.control != nil {
+		m.Env = append(m.Env, SocketVariable+"="+c.control.listener.Addr().String())
+	}
 	return m.Start(more.args...)
 }
 
@@ -365,7 +375,8 @@ func (c *Cluster) waitReady(ctx context.Context, i int) error {
 	ticker := time.NewTicker(readyInterval)
 	defer ticker.Stop()
 	for {
-		err := probeReady(ctx, conn, c.running() >= c.layout.Load().quorum())
+		expectsQuorum := c.running() >= c.layout.Load().quorum() && !c.links.anyCut()
+		err := probeReady(ctx, conn, expectsQuorum)
 		if err == nil {
 			return nil
 		}

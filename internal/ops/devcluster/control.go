@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -45,6 +46,10 @@ type Request struct {
 	Nodes  []string `json:"nodes"`
 	// ForceNewCluster applies only when a single node is started.
 	ForceNewCluster bool `json:"force_new_cluster,omitempty"`
+	// From, OneWay and Delay are the flags of a partition.
+	From   []string      `json:"from,omitempty"`
+	OneWay bool          `json:"one_way,omitempty"`
+	Delay  time.Duration `json:"delay,omitempty"`
 	// User and Password authenticate add and remove requests if authentication is enabled.
 	User     string `json:"user,omitempty"`
 	Password string `json:"password,omitempty"`
@@ -57,6 +62,13 @@ type Response struct {
 	// UsageError is true if Error is a usage error.
 	UsageError bool        `json:"misuse,omitempty"`
 	Nodes      []NodeState `json:"nodes"`
+	// HasAgents is false in the response of a release before 0.7, which has no partitions or roles.
+	HasAgents bool `json:"has_agents,omitempty"`
+}
+
+// needsAgents reports whether the request uses partitions or roles.
+func (r Request) needsAgents() bool {
+	return r.Action == "partition" || r.Action == "heal" || slices.ContainsFunc(r.Nodes, isRole)
 }
 
 // control is the socket on which kvorum up accepts requests to stop and start nodes. Any user with
@@ -152,9 +164,14 @@ func handleControl(ctx context.Context, conn net.Conn, nodes *Cluster) {
 	if err := json.NewDecoder(io.LimitReader(conn, maxControlBytes)).Decode(&req); err != nil {
 		return
 	}
+	if req.Action == AttachAction && len(req.Nodes) == 1 {
+		_ = conn.SetDeadline(time.Time{}) // the member may be paused
+		nodes.serveAgent(ctx, req.Nodes[0], conn)
+		return
+	}
 	_ = conn.SetDeadline(time.Now().Add(controlResponseTimeout))
 	err := controlAct(ctx, nodes, req)
-	resp := Response{Nodes: nodes.States()}
+	resp := Response{Nodes: nodes.States(), HasAgents: true}
 	if err != nil {
 		resp.Error, resp.UsageError = errhint.Line(err), usage.Is(err)
 	}
@@ -164,9 +181,18 @@ func handleControl(ctx context.Context, conn net.Conn, nodes *Cluster) {
 // controlAct performs the action on each node in order, continues after failures, and then waits
 // until the started nodes are ready.
 func controlAct(ctx context.Context, nodes *Cluster, req Request) error {
-	switch req.Action {
-	case "status":
+	if req.Action == "status" {
 		return nil
+	}
+	if err := nodes.resolveRoles(ctx, &req); err != nil {
+		return err
+	}
+	nodes.narrate(0) // earlier events precede the action's line
+	switch req.Action {
+	case "partition":
+		return nodes.partition(ctx, req)
+	case "heal":
+		return nodes.heal(ctx)
 	case "add":
 		return nodes.add(ctx, req)
 	case "remove":
@@ -270,15 +296,34 @@ func Send(dir string, req Request) (Response, error) {
 			fmt.Errorf("kvorum up is no longer running in %s: restart it with \"kvorum up\"; the "+
 				"cluster's data is preserved", dir)
 	}
+	return roundTrip(conn, "kvorum up in "+dir, req)
+}
+
+// SendTo is like Send, for the path of the control socket.
+func SendTo(socket string, req Request) (Response, error) {
+	conn, err := net.Dial("unix", socket)
+	if err != nil {
+		return Response{}, fmt.Errorf("kvorum up is no longer running: %w", err)
+	}
+	return roundTrip(conn, "kvorum up", req)
+}
+
+// roundTrip sends a request over conn, and closes it. to names the other end in errors.
+func roundTrip(conn net.Conn, to string, req Request) (resp Response, err error) {
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(controlResponseTimeout))
 	if err := json.NewEncoder(conn).Encode(req); err != nil {
-		return resp, fmt.Errorf("failed to send the request to kvorum up in %s: %w", dir, err)
+		return resp, fmt.Errorf("failed to send the request to %s: %w", to, err)
 	}
 	if err := json.NewDecoder(conn).Decode(&resp); err != nil {
-		return resp, fmt.Errorf("kvorum up in %s did not respond: %w", dir, err)
+		return resp, fmt.Errorf("%s did not respond: %w", to, err)
 	}
 	switch {
+	case req.needsAgents() && !resp.HasAgents:
+		// That release has changed nothing, but may have reported success.
+		return resp, fmt.Errorf("%s is from an earlier release, which supports neither partitions "+
+			"nor the names leader and follower: stop it with Ctrl-C, and run \"kvorum up\" again; "+
+			"the cluster's data is preserved", to)
 	case resp.UsageError:
 		return resp, usage.Errorf("%s", resp.Error)
 	case resp.Error != "":

@@ -130,7 +130,7 @@ func (l *layout) find(name string) (int, error) {
 		}
 		names = append(names, n.Name)
 	}
-	return 0, usage.Errorf("unknown node %q: specify one of %s, or all", name,
+	return 0, usage.Errorf("unknown node %q: specify one of %s, leader, follower or all", name,
 		strings.Join(names, ", "))
 }
 

@@ -3,6 +3,8 @@ package devcluster
 import (
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
@@ -67,4 +69,13 @@ func PrintStates(out io.Writer, states []NodeState) {
 		t.Add(s.Name, s.State, pid, s.Client, s.Peer)
 	}
 	t.Print(out)
+	for _, s := range states {
+		var faults []string
+		for _, to := range slices.Sorted(maps.Keys(s.Links)) {
+			faults = append(faults, to+" ("+s.Links[to]+")")
+		}
+		if len(faults) > 0 {
+			fmt.Fprintf(out, "Faulty links from %s: %s\n", s.Name, strings.Join(faults, ", "))
+		}
+	}
 }

@@ -167,6 +167,7 @@ var transportHints = []struct {
 	{true, "broken pipe", clientCertHint},
 	{true, "connection reset", clientCertHint},
 	{true, "server preface", clientCertHint},
+	{false, "looked like an HTTP/1.1 header", httpOnlyHint},
 	{false, "server preface", closedHint},
 	{false, "connection reset", closedHint},
 	{false, "broken pipe", closedHint},
@@ -183,6 +184,8 @@ const (
 		"list is unusable; the member logs the reason (" + connectionLimitHint + ")"
 	closedHint = "this endpoint may require TLS: try https:// (" + connectionLimitHint + "); " +
 		"for the port of a logical cluster, check its state with \"kvorum cluster list\""
+	httpOnlyHint = "this port serves only HTTP/1, like that of raftexample: pass one of the " +
+		"member's --listen-client-urls to --endpoints"
 	// A member closes connections beyond its limit without a response.
 	connectionLimitHint = "if the member logs \"refused new connections\", it has too many " +
 		"clients: close idle connections"

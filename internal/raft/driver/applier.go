@@ -6,9 +6,9 @@ import "github.com/kvorum/kvorum/replica/core"
 // the small ones that the loop applies inline. Its methods must be called from one goroutine.
 type Applier struct {
 	*Member
-	applies []core.Apply // not yet reported; they accumulate while the member is suspended
-	spare   []core.Apply
-	out     core.Outcome
+	pending []core.Apply // not yet reported; they accumulate while the member is suspended
+	spare   []core.Apply // the last contents of Applies, kept for their memory
+	out     core.Outcome // of Apply, until Applied reports it
 }
 
 // NewApplier returns the Applier for m. Call it only once.
@@ -16,19 +16,28 @@ func (m *Member) NewApplier() *Applier { return &Applier{Member: m} }
 
 // Apply applies the queued entries and completes the proposals among them. If it reports that there
 // were any, the caller must call Applied next. An error is fatal to the member.
-func (a *Applier) Apply() (any bool, err error) {
+func (a *Applier) Apply() (applied bool, err error) {
 	a.runRepair()
 	a.spare = a.Applies.take(a.spare)
-	if a.applies = append(a.applies, a.spare...); len(a.applies) == 0 {
+	a.pending = append(a.pending, a.spare...)
+	if len(a.pending) == 0 {
 		return false, nil
 	}
 	if !a.isSuspended() {
-		if a.out, err = a.apply(a.applies); !a.survives(err) {
+		a.out, err = a.applyAndReport(a.pending)
+		if err == nil {
+			return true, nil
+		}
+		if !a.survives(err) {
 			return true, err
 		}
 	}
-	if !a.repairs.holding.Swap(true) {
-		a.Inbox.poke() // see checkSuspended
+	// The member is suspended. The entries stay in a.pending until a repair or a snapshot has
+	// replaced the state. The loop is woken once, so that handleFailure fails the waiting
+	// requests.
+	wasHolding := a.repairState.holding.Swap(true)
+	if !wasHolding {
+		a.Inbox.poke()
 	}
 	return false, nil
 }
@@ -37,29 +46,36 @@ func (a *Applier) Apply() (any bool, err error) {
 func (a *Applier) Applied() {
 	out := a.out
 	a.out = core.Outcome{}
-	a.Inbox.put(Item{event: out.Applied, applied: len(a.applies)})
-	clear(a.applies)
-	a.applies = a.applies[:0]
+	a.Inbox.put(Item{event: out.Applied, applyCount: len(a.pending)})
+	clear(a.pending)
+	a.pending = a.pending[:0]
 	// Notify the caller of a configuration change only after queuing the Applied event. That caller
 	// may propose the next change, which must not reach the Core before the event.
 	a.noteConfig(out)
 }
 
-// apply applies entries and completes the proposals among them.
-func (m *Member) apply(applies []core.Apply) (core.Outcome, error) {
+// applyAndReport applies entries and completes the proposals among them.
+func (m *Member) applyAndReport(applies []core.Apply) (core.Outcome, error) {
 	out, err := m.applier.Apply(applies)
-	if err == nil {
-		m.complete(out)
+	if err != nil {
+		return out, err
 	}
-	return out, err
+	return out, m.reportOutcome(out)
 }
 
-// complete delivers the results of applied batches to their callers.
-func (m *Member) complete(out core.Outcome) {
+// reportOutcome passes applied entries to the observer and the journal, and the results of their
+// batches to the callers. An error is fatal to the member.
+func (m *Member) reportOutcome(out core.Outcome) error {
 	if m.cfg.Observer != nil {
 		m.cfg.Observer.Applied(out)
 	}
-	for _, b := range out.Batches {
-		m.proposals.applied(b.Seq, b.Results)
+	if len(out.Applied.Changes) > 0 && m.Leadership().Role == core.Leader {
+		m.Journal.Reconfigured(out.Applied.Position.ConfigIndex, out.Applied.Position.Config)
 	}
+	for _, b := range out.Batches {
+		if err := m.proposals.deliverResults(b.Seq, b.Results); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -13,8 +13,9 @@ import (
 // backlog, which consists of the committed entries that it has not applied, and reports it with
 // every heartbeat and every response to one.
 //
-// A backlog alone is no fault: a large command or a slow disk model delays all members alike. All
-// decisions therefore compare two members, and use one rule for it; see trails. They affect only
+// A backlog alone is no fault: a large command or a slow disk model delays all members alike. The
+// decisions therefore compare two members, and use one rule for it; see trails. Only for a follower
+// of an older release, which reports nothing, does fasterFollower assume an age. They affect only
 // availability. docs/internals/decisions/0038-apply-progress.md has the alternatives.
 
 // trails reports whether a member whose backlog is age ticks old does clearly worse than one whose
@@ -45,10 +46,13 @@ type commitMark struct {
 	tick  int
 }
 
+// tick records the indexes of the current tick.
 func (b *backlog) tick(committed, applied group.Index) {
 	b.ticks++
-	b.stuckTicks++
-	if applied != b.applied || applied >= committed {
+	isStuck := applied == b.applied && applied < committed
+	if isStuck {
+		b.stuckTicks++
+	} else {
 		b.stuckTicks = 0
 	}
 	b.applied = applied
@@ -56,7 +60,8 @@ func (b *backlog) tick(committed, applied group.Index) {
 	b.marks = slices.DeleteFunc(b.marks, func(m commitMark) bool { return m.index <= applied })
 	last := len(b.marks) - 1
 	switch {
-	case committed <= applied, last >= 0 && committed <= b.marks[last].index:
+	case committed <= applied: // there is no backlog
+	case last >= 0 && committed <= b.marks[last].index: // nothing new was committed
 	case len(b.marks) == maxBacklogMarks:
 		b.marks[last].index = committed // this overstates the age of the newest entries
 	default:
@@ -79,7 +84,8 @@ func (b *backlog) age() int {
 // so a release without reports ignores them.
 func (b *backlog) stamp(m *raftpb.Message) {
 	if carriesBacklog(m) {
-		m.Index, m.LogTerm = b.sentApplied, b.sentAge
+		m.Index = b.sentApplied
+		m.LogTerm = b.sentAge
 	}
 }
 
@@ -87,7 +93,7 @@ func carriesBacklog(m *raftpb.Message) bool {
 	return m.GetType() == raftpb.MsgHeartbeat || m.GetType() == raftpb.MsgHeartbeatResp
 }
 
-// share returns a pointer to value, which is old if that has the value.
+// share returns old if it points to an equal value, and otherwise a pointer to a copy of value.
 func share(old *uint64, value uint64) *uint64 {
 	if old != nil && *old == value {
 		return old
@@ -100,22 +106,22 @@ const maxReportedAge = 1 << 28
 
 // peerBacklog is what a peer has reported about its backlog.
 type peerBacklog struct {
-	id       group.MemberID
-	received int // backlog.ticks at the last report
-	applied  group.Index
-	age      int
+	id           group.MemberID
+	receivedTick int         // backlog.ticks at the last report
+	applied      group.Index // the peer's applied index
+	age          int         // of its backlog, in ticks
 	// sharedAge is the highest age that the peer has reported during the local backlog. A command
 	// that takes long everywhere ends first on some member. That member then has no backlog, but
 	// has not done better.
 	sharedAge int
 }
 
-// peerBacklogs holds the reports of the last election timeout. The leader has those of its
+// backlogReports holds the reports of the last election timeout. The leader has those of its
 // followers, and a follower that of the leader. It belongs to the loop.
-type peerBacklogs []peerBacklog
+type backlogReports []peerBacklog
 
 // observe records the report in m, if it has one.
-func (all *peerBacklogs) observe(from group.MemberID, m *raftpb.Message, own *backlog) {
+func (all *backlogReports) observe(from group.MemberID, m *raftpb.Message, own *backlog) {
 	if !carriesBacklog(m) || m.LogTerm == nil {
 		return
 	}
@@ -124,24 +130,25 @@ func (all *peerBacklogs) observe(from group.MemberID, m *raftpb.Message, own *ba
 		*all = append(*all, peerBacklog{id: from})
 		p = all.find(from)
 	}
-	p.received, p.applied = own.ticks, group.Index(m.GetIndex())
+	p.receivedTick = own.ticks
+	p.applied = group.Index(m.GetIndex())
 	p.age = int(min(m.GetLogTerm(), maxReportedAge))
 	// The part of an age that precedes the local backlog is unrelated to it.
 	p.sharedAge = min(max(p.sharedAge, p.age), own.age())
 }
 
 // forget discards the report of a peer that has exited.
-func (all *peerBacklogs) forget(id group.MemberID) {
+func (all *backlogReports) forget(id group.MemberID) {
 	*all = slices.DeleteFunc(*all, func(p peerBacklog) bool { return p.id == id })
 }
 
 // expire discards the reports that were received before a tick.
-func (all *peerBacklogs) expire(before int) {
-	*all = slices.DeleteFunc(*all, func(p peerBacklog) bool { return p.received < before })
+func (all *backlogReports) expire(before int) {
+	*all = slices.DeleteFunc(*all, func(p peerBacklog) bool { return p.receivedTick < before })
 }
 
-// find returns nil for a peer that is silent, or runs a release up to 0.5.0.
-func (all peerBacklogs) find(id group.MemberID) *peerBacklog {
+// find returns a peer's report, or nil if the peer is silent or runs a release up to 0.5.0.
+func (all backlogReports) find(id group.MemberID) *peerBacklog {
 	for i := range all {
 		if all[i].id == id {
 			return &all[i]

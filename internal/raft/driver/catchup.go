@@ -1,7 +1,6 @@
 package driver
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -15,7 +14,7 @@ const (
 	// lagTicks is how far a follower must be behind to be paced. One that is closer still serves
 	// its own clients, and its entries are usually cached.
 	lagTicks = 10
-	// catchUpShare is the fraction of the loop's time that one lagging follower may take.
+	// One lagging follower may take 1/catchUpShare of the loop's time.
 	catchUpShare = 8
 	// A shorter pause than minCatchUpPause is carried over, because timers are not that precise.
 	// maxCatchUpPause bounds the effect of a step during which the process was not running.
@@ -44,9 +43,18 @@ type laggingFollower struct {
 	id     group.MemberID
 	held   []*raftpb.Message // oldest first
 	resume time.Time         // the end of the current pause
-	// Acknowledgments up to due never wait. It follows the commit index at minCatchUpSpeed.
-	// committed is the commit index at its last update, or 0 before the first.
-	due, committed group.Index
+	// Acknowledgments up to dueIndex never wait. It follows the commit index at minCatchUpSpeed.
+	dueIndex group.Index
+	// committed is the commit index at the last call of advanceDue, or 0 before the first call.
+	committed group.Index
+}
+
+// advanceDue moves f.dueIndex minCatchUpSpeed times as far as the commit index has moved.
+func (f *laggingFollower) advanceDue(committed group.Index) {
+	if f.committed != 0 {
+		f.dueIndex += minCatchUpSpeed * (committed - f.committed)
+	}
+	f.committed = committed
 }
 
 // tick records the commit index, and forgets the followers that are neither held nor paused.
@@ -62,15 +70,17 @@ func (c *catchUp) tick(committed group.Index, now time.Time) {
 // responses to appends queue behind a held one, so that they stay in order.
 func (c *catchUp) hold(from group.MemberID, messages []*raftpb.Message) []*raftpb.Message {
 	at := slices.IndexFunc(c.followers, func(f laggingFollower) bool { return f.id == from })
-	others := messages[:0]
+	others := messages[:0] // filters in place
 	for _, m := range messages {
-		waiting := at >= 0 && len(c.followers[at].held) > 0
-		if m.GetType() != raftpb.MsgAppResp || !waiting && !c.isLagging(m) {
+		behindHeld := at >= 0 && len(c.followers[at].held) > 0
+		mustHold := m.GetType() == raftpb.MsgAppResp && (behindHeld || c.isLagging(m))
+		if !mustHold {
 			others = append(others, m)
 			continue
 		}
 		if at < 0 {
-			at, c.followers = len(c.followers), append(c.followers, laggingFollower{id: from})
+			at = len(c.followers)
+			c.followers = append(c.followers, laggingFollower{id: from})
 		}
 		c.followers[at].held = append(c.followers[at].held, m)
 	}
@@ -83,39 +93,48 @@ func (c *catchUp) drop(id group.MemberID) {
 	c.followers = slices.DeleteFunc(c.followers, func(f laggingFollower) bool { return f.id == id })
 }
 
+// isLagging reports whether ack accepts entries, but not all that were committed lagTicks ago.
 func (c *catchUp) isLagging(ack *raftpb.Message) bool {
 	return !ack.GetReject() && group.Index(ack.GetIndex()) < c.committed[lagTicks-1]
 }
 
 // mayPause reports whether the oldest held acknowledgment of f can wait.
 func (c *catchUp) mayPause(f *laggingFollower, s core.Status) bool {
-	return s.Role == core.Leader && s.Committed > c.committed[1] && c.isLagging(f.held[0]) &&
-		group.Index(f.held[0].GetIndex()) > f.due
+	// If the commit index has stopped, the quorum may need this follower. The comparison is with
+	// the tick before the last one, because the last one may just have occurred.
+	commitAdvances := s.Committed > c.committed[1]
+	// A follower that is paced below minCatchUpSpeed might never catch up.
+	aheadOfSchedule := group.Index(f.held[0].GetIndex()) > f.dueIndex
+	return s.Role == core.Leader && commitAdvances && c.isLagging(f.held[0]) && aheadOfSchedule
 }
 
-// stepCatchUp steps the held acknowledgments that cannot wait. It returns when the first pause
-// ends, or zero if nothing is held.
-func (l *Loop) stepCatchUp() (alarm time.Time, err error) {
+// stepCatchUp steps the held acknowledgments that cannot wait. It returns the time at which the
+// first pause ends, or zero if nothing is held.
+func (l *Loop) stepCatchUp() (time.Time, error) {
+	var alarm time.Time
 	for i := range l.catchUp.followers {
 		f := &l.catchUp.followers[i]
 		for len(f.held) > 0 {
-			began, status := l.cfg.Now(), l.core.Status()
-			f.due += minCatchUpSpeed * (status.Committed - cmp.Or(f.committed, status.Committed))
-			f.committed = status.Committed
-			if f.resume.Sub(began) >= minCatchUpPause && l.catchUp.mayPause(f, status) {
+			began := l.cfg.Now()
+			status := l.core.Status()
+			f.advanceDue(status.Committed)
+			remaining := max(f.resume.Sub(began), 0) // of the current pause; 0 if it has ended
+			if remaining >= minCatchUpPause && l.catchUp.mayPause(f, status) {
 				alarm = earliest(alarm, f.resume)
 				break
 			}
 			ack := f.held[0]
-			if f.held = slices.Delete(f.held, 0, 1); !ack.GetReject() {
-				f.due = max(f.due, group.Index(ack.GetIndex()))
+			f.held = slices.Delete(f.held, 0, 1)
+			if !ack.GetReject() {
+				f.dueIndex = max(f.dueIndex, group.Index(ack.GetIndex()))
 			}
 			l.events = append(l.events, core.Receive{Messages: []*raftpb.Message{ack}})
 			if err := l.step(); err != nil {
 				return alarm, err
 			}
 			now := l.cfg.Now()
-			pause := max(f.resume.Sub(began), 0) + (catchUpShare-1)*now.Sub(began)
+			// The step was one part of catchUpShare, and the pause makes up the other parts.
+			pause := remaining + (catchUpShare-1)*now.Sub(began)
 			f.resume = now.Add(min(pause, maxCatchUpPause))
 		}
 	}

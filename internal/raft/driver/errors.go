@@ -1,6 +1,9 @@
 package driver
 
-import "errors"
+import (
+	"errors"
+	"fmt"
+)
 
 // Package replica exports and documents these errors under the same names.
 var (
@@ -12,3 +15,8 @@ var (
 	ErrRemoved    = errors.New("this member has been removed from the cluster")
 	ErrUnknown    = errors.New("outcome unknown")
 )
+
+// ErrResultLost is an ErrUnknown for a request that is known to have been applied, but whose result
+// is unavailable.
+var ErrResultLost = fmt.Errorf("%w: the request was applied, but its result was lost because "+
+	"this member installed a snapshot", ErrUnknown)

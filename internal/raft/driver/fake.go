@@ -13,7 +13,8 @@ func NewProposal() (p Proposal, end func(result any, err error)) {
 	return Proposal{m, b, 0}, func(result any, err error) {
 		m.proposals.mu.Lock()
 		defer m.proposals.mu.Unlock()
-		b.results, b.err = []any{result}, err
+		b.results = []any{result}
+		b.err = err
 		b.complete()
 	}
 }
@@ -24,7 +25,7 @@ func NewReading(r *Reading) (end func(reached group.Index, err error)) {
 	r.member = new(Member)
 	r.reads = &r.member.reads
 	// Set a leader, so that GiveUp does not return ErrNoLeader.
-	r.member.status.Store(&statusChange{Status: core.Status{Leader: 1}})
+	r.member.status.Store(&publishedStatus{Status: core.Status{Leader: 1}})
 	return func(reached group.Index, err error) {
 		r.batch.index = reached
 		r.batch.finish(err)

@@ -66,7 +66,7 @@ func TestFlushCoversEarlierApplies(t *testing.T) {
 	s.end <- struct{}{}
 	<-second
 	out.running.Wait()
-	if m.flushing.inProgress() {
+	if m.flushState.inProgress() {
 		t.Error("a flush is still in progress")
 	}
 }

@@ -27,7 +27,7 @@ func TestResultWaitsUntilTheCommandIsCopied(t *testing.T) {
 			}
 			m.proposals.copying.Lock()
 			b, _ := m.proposals.take()
-			m.proposals.proposed(b, 1)
+			m.proposals.recordInflight(b, 1)
 			var copied atomic.Bool
 			go func() {
 				runtime.Gosched()
@@ -54,7 +54,8 @@ func TestAbandonedReadsAreDiscarded(t *testing.T) {
 	q.confirm(q.request(m.reads.take()), 7)
 	for i, want := range []int{1, 0} {
 		all[i].leave()
-		if m.reads.tick(&q, 0, false); len(q.waiting) != want {
+		m.reads.tick(&q, 0, false)
+		if len(q.waiting) != want {
 			t.Errorf("%d batches wait after %d of 2 reads gave up", len(q.waiting), i+1)
 		}
 	}
@@ -76,7 +77,7 @@ func TestResultsAfterWithdrawals(t *testing.T) {
 		}
 		giveUp(0)
 		p.take()
-		p.proposed(b, 1)
+		p.recordInflight(b, 1)
 		got := slices.Concat(giveUp(2), giveUp(4, 1, 4))
 		want := []core.Event{
 			core.Withdraw{Seq: 1, Positions: []int{1}},
@@ -85,7 +86,7 @@ func TestResultsAfterWithdrawals(t *testing.T) {
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("got %v, want %v", got, want)
 		}
-		p.applied(1, applied)
+		p.deliverResults(1, applied)
 		if result, err := b.result(3); result != "d" || err != nil {
 			t.Errorf("after %v was applied: got %v, %v", applied, result, err)
 		}

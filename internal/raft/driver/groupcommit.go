@@ -11,10 +11,10 @@ const (
 	// batch.
 	groupMinRequests = 8
 	// A waiting batch is first checked for new requests after 1/groupFirstCheckDivisor of the
-	// previous batch's latency. The interval doubles after each check.
+	// previous batch's queueing delay. The interval doubles after each check.
 	groupFirstCheckDivisor = 4
-	// groupMaxLatencies limits the total wait to a multiple of the previous batch's latency.
-	groupMaxLatencies = 3
+	// groupMaxDelays limits the total wait to a multiple of the previous batch's queueing delay.
+	groupMaxDelays = 3
 	// A batch keeps waiting only if at least 1/groupGrowthDivisor of its requests arrived since the
 	// last check.
 	groupGrowthDivisor = 32
@@ -37,52 +37,64 @@ const (
 // which is about a millisecond on idle machines and several on busy ones. Time on the network and
 // in a sync does not count. Group commit is used only while the window is closed; see window.
 type groupCommit struct {
-	began     time.Time     // when the next batch started waiting; zero if it is not waiting
-	nextCheck time.Time     // time of the next check
-	step      time.Duration // current interval between checks
-	seen      int           // requests queued at the last check
+	waitingSince  time.Time     // zero unless the next batch is waiting
+	nextCheck     time.Time     // time of the next check
+	step          time.Duration // current interval between checks
+	queuedAtCheck int           // requests queued at the last check
 }
 
-// pause returns how much longer the next batch should wait, or 0 to send it now, given the previous
-// batch's latency and the number of requests that are queued and expected.
-func (g *groupCommit) pause(
-	now time.Time, latency time.Duration, queued, expected int,
+// planPause starts, continues or ends the wait of the next batch. It returns the time until the
+// next check, or 0 to send the batch now. delay is the previous batch's queueing delay. queued and
+// expected are numbers of requests.
+func (g *groupCommit) planPause(
+	now time.Time, delay time.Duration, queued, expected int,
 ) time.Duration {
-	limit := min(groupMaxLatencies*latency, groupMaxWait)
-	switch {
-	case queued == 0 || queued >= expected || expected < groupMinRequests:
-	case g.began.IsZero():
-		g.began, g.step = now, min(max(latency/groupFirstCheckDivisor, groupMinInterval),
-			groupMaxInterval)
-		return g.scheduleCheck(now, queued, g.step)
-	case now.Before(g.nextCheck):
-		return g.nextCheck.Sub(now)
-	case (queued-g.seen)*groupGrowthDivisor >= queued && now.Sub(g.began) < limit:
-		g.step = min(2*g.step, groupMaxInterval)
-		return g.scheduleCheck(now, queued, min(g.step, limit-now.Sub(g.began)))
+	worthWaiting := queued > 0 && queued < expected && expected >= groupMinRequests
+	if !worthWaiting {
+		g.waitingSince = time.Time{}
+		return 0
 	}
-	g.began = time.Time{}
-	return 0
+	if !g.isWaiting() {
+		g.waitingSince = now
+		g.step = min(max(delay/groupFirstCheckDivisor, groupMinInterval), groupMaxInterval)
+		return g.scheduleCheck(now, queued, g.step)
+	}
+	if now.Before(g.nextCheck) {
+		return g.nextCheck.Sub(now)
+	}
+	growing := (queued-g.queuedAtCheck)*groupGrowthDivisor >= queued
+	remaining := min(groupMaxDelays*delay, groupMaxWait) - now.Sub(g.waitingSince)
+	if !growing || remaining <= 0 {
+		g.waitingSince = time.Time{}
+		return 0
+	}
+	g.step = min(2*g.step, groupMaxInterval)
+	return g.scheduleCheck(now, queued, min(g.step, remaining))
 }
 
+// isWaiting reports whether group commit is delaying a batch.
+func (g *groupCommit) isWaiting() bool { return !g.waitingSince.IsZero() }
+
+// scheduleCheck sets the next check, and returns the time until then.
 func (g *groupCommit) scheduleCheck(now time.Time, queued int, after time.Duration) time.Duration {
-	g.nextCheck, g.seen = now.Add(after), queued
+	g.nextCheck = now.Add(after)
+	g.queuedAtCheck = queued
 	return after
 }
 
 // withhold holds back forwarded proposals while the local batch is waiting, and returns the other
 // messages. All proposals then share one append, one sync and one message per follower.
 func (l *Loop) withhold(messages []*raftpb.Message) []*raftpb.Message {
-	if l.batching.group.began.IsZero() {
+	if !l.batching.group.isWaiting() {
 		return messages
 	}
-	now := messages[:0]
+	others := messages[:0] // filters in place
 	for _, m := range messages {
 		if m.GetType() == raftpb.MsgProp {
 			l.forwarded = append(l.forwarded, m)
 		} else {
-			now = append(now, m)
+			others = append(others, m)
 		}
 	}
-	return now
+	return others
 }

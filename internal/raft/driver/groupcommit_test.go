@@ -77,18 +77,18 @@ func TestGroupCommit(t *testing.T) {
 			began := time.Unix(1, 0)
 			for now := began; ; {
 				n := c.there(now.Sub(began))
-				pause := g.pause(now, c.took, n, c.expected)
+				pause := g.planPause(now, c.took, n, c.expected)
 				if pause == 0 {
 					if now.Sub(began) != c.after || n != c.with {
 						t.Errorf("batch was sent after %v with %d requests, want %v and %d",
 							now.Sub(began), n, c.after, c.with)
 					}
-					if !g.began.IsZero() {
+					if !g.waitingSince.IsZero() {
 						t.Errorf("batch is still waiting: %+v", g)
 					}
 					return
 				}
-				early := g.pause(now.Add(pause/2), c.took, n, c.expected)
+				early := g.planPause(now.Add(pause/2), c.took, n, c.expected)
 				if early != pause-pause/2 {
 					t.Fatalf("halfway through a pause of %v, %v remains", pause, early)
 				}
@@ -112,7 +112,7 @@ func TestFullBatchDoesNotWait(t *testing.T) {
 		}
 		var g groupCommit
 		d := p.demand()
-		if goes := g.pause(time.Unix(1, 0), 0, d.queued, d.expected) == 0; goes != (n == 11) {
+		if goes := g.planPause(time.Unix(1, 0), 0, d.queued, d.expected) == 0; goes != (n == 11) {
 			t.Errorf("with %d requests, of which 10 fit: %v", n, goes)
 		}
 	}
@@ -121,7 +121,7 @@ func TestFullBatchDoesNotWait(t *testing.T) {
 // TestForwardedBatchesWait checks that forwarded proposals are withheld while the local batch
 // waits.
 func TestForwardedBatchesWait(t *testing.T) {
-	l := &Loop{batching: window{group: groupCommit{began: time.Unix(1, 0)}}}
+	l := &Loop{batching: window{group: groupCommit{waitingSince: time.Unix(1, 0)}}}
 	prop := &raftpb.Message{Type: raftpb.MsgProp.Enum()}
 	other := &raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum()}
 	now := l.withhold([]*raftpb.Message{prop, other})
@@ -133,7 +133,8 @@ func TestForwardedBatchesWait(t *testing.T) {
 func TestForwardedBatchesAreReleased(t *testing.T) {
 	m := newManualMember(t, testConfig(t, 1, 2))
 	m.forwarded = []*raftpb.Message{{Type: raftpb.MsgProp.Enum()}}
-	if m.startProposal(); len(m.forwarded) != 0 || len(m.events) != 1 {
+	m.startProposal()
+	if len(m.forwarded) != 0 || len(m.events) != 1 {
 		t.Errorf("without a waiting batch, %v are withheld; events %v", m.forwarded, m.events)
 	}
 }

@@ -10,10 +10,10 @@ var ErrInFlight = errors.New("the command is still in flight")
 
 // lateResults receives the outcome of a batch after some of its callers have stopped waiting. It
 // holds nil while the batch is in flight.
-type lateResults = atomic.Pointer[outcome]
+type lateResults = atomic.Pointer[lateOutcome]
 
-// outcome is the results of a batch by slot, or the reason why they are unavailable.
-type outcome struct {
+// lateOutcome is the results of a batch by slot, or the reason why they are unavailable.
+type lateOutcome struct {
 	results []any
 	err     error
 }
@@ -21,21 +21,23 @@ type outcome struct {
 // abandonedError is the ErrUnknown of a command that was in flight.
 type abandonedError struct {
 	error
-	late *lateResults
-	slot int
+	late *lateResults // shared with the batch
+	slot int          // of the command
 }
 
 func (e *abandonedError) Unwrap() error { return e.error }
 
 // LateResult returns the final result of a proposal that has failed with the given ErrUnknown. The
 // result is nil if the command was withdrawn in time. An error other than ErrInFlight means that
-// the outcome stays unknown, because the member has stopped or installed a snapshot.
+// the outcome stays unknown, because the member has stopped or installed a snapshot. An error that
+// does not stem from an abandoned command is returned unchanged.
 func LateResult(unknown error) (any, error) {
 	var abandoned *abandonedError
 	if !errors.As(unknown, &abandoned) {
 		return nil, unknown
 	}
-	switch o := abandoned.late.Load(); {
+	o := abandoned.late.Load()
+	switch {
 	case o == nil:
 		return nil, ErrInFlight
 	case o.err != nil:

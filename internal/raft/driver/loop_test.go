@@ -81,7 +81,7 @@ func (m manualMember) settle() error {
 		if applied {
 			applier.Applied()
 		}
-		if err := errors.Join(writeErr, applyErr); err != nil || !written && !applied {
+		if err := errors.Join(writeErr, applyErr); err != nil || (!written && !applied) {
 			return err
 		}
 	}
@@ -141,14 +141,16 @@ func TestOutageLimitsReads(t *testing.T) {
 		t.Errorf("second read: %v", err)
 	}
 	// The first tick only notices the commit index.
-	if m.tick(1 + cfg.OutageTicks); isClosed(r.Done()) {
+	m.tick(1 + cfg.OutageTicks)
+	if isClosed(r.Done()) {
 		t.Error("the read failed early")
 	}
-	if m.tick(1); !isClosed(r.Done()) {
+	m.tick(1)
+	if !isClosed(r.Done()) {
 		t.Fatal("the read still waits")
 	}
 	if _, err := r.Result(); !errors.Is(err, ErrNoLeader) || m.BeginRead(new(Reading)) != nil {
-		t.Errorf("got %v, and %d reads wait", err, m.reads.waiting)
+		t.Errorf("got %v, and %d reads wait", err, m.reads.waitingCount)
 	}
 }
 
@@ -212,15 +214,16 @@ func TestMissingEntryIsReportedUntilItArrives(t *testing.T) {
 	for _, step := range []struct{ ticks, warnings int }{{missingTimeouts * 10, 0}, {1, 1}} {
 		m.tick(step.ticks)
 		if got := strings.Count(logged.String(), "this member lacks"); got != step.warnings ||
-			!m.histories.reported.Missing {
-			t.Fatalf("%d warnings, reported %+v", got, m.histories.reported)
+			!m.commitReport.last.Missing {
+			t.Fatalf("%d warnings, reported %+v", got, m.commitReport.last)
 		}
 	}
 	app := fromLeader(raftpb.MsgApp, 2, 2)
 	app.Entries, app.Commit = []*raftpb.Entry{batchAt(2, 2, 2, 1)}, new(uint64(2))
 	m.Receive(2, []*raftpb.Message{app})
-	if m.tick(2); m.histories.reported.Missing {
-		t.Errorf("reported %+v", m.histories.reported)
+	m.tick(2)
+	if m.commitReport.last.Missing {
+		t.Errorf("reported %+v", m.commitReport.last)
 	}
 }
 
@@ -288,9 +291,11 @@ func TestChangeAndSnapshot(t *testing.T) {
 		},
 	} {
 		w := &Change{seq: c.seq, expectedIndex: 5, applied: c.applied, done: make(chan struct{})}
-		all := changes{waiter: w}
-		all.applied([]core.AppliedChange{{Seq: 9, Err: errTest}}, group.Position{Config: joint})
-		if all.installed(c.snapshot); isClosed(w.done) != c.done || !errors.Is(w.err, c.want) {
+		all := changeTracker{waiter: w}
+		all.recordOutcomes([]core.AppliedChange{{Seq: 9, Err: errTest}},
+			group.Position{Config: joint})
+		all.recordSnapshot(c.snapshot)
+		if isClosed(w.done) != c.done || !errors.Is(w.err, c.want) {
 			t.Errorf("%s: done %t, %v", name, isClosed(w.done), w.err)
 		}
 	}
@@ -301,7 +306,7 @@ func TestSnapshotLosesOnlyResultsOfThisBoot(t *testing.T) {
 	for boot, lost := range map[uint64]bool{0: false, 1: true} {
 		m := newManualMember(t, testConfig(t, 1, 2))
 		b := &batch{done: make(chan struct{})}
-		m.proposals.proposed(b, 1)
+		m.proposals.recordInflight(b, 1)
 		m.noteInstalled(core.LogWritten{Installed: &group.Position{
 			Sessions: map[group.MemberID]group.Session{1: {Boot: boot, Seq: 1}},
 		}})
@@ -406,7 +411,7 @@ func TestInlineApplyNeverOvertakesTheApplier(t *testing.T) {
 		cfg := testConfig(t, 1)
 		cfg.StateMachine = quickState{cfg.StateMachine.(*positionOnly)}
 		m := newManualMember(t, cfg)
-		m.applying = applying
+		m.pendingApplies = applying
 		writer := m.NewWriter()
 		for range 4 { // enough to win the election and commit an entry
 			_, loopErr := m.RunOnce()
@@ -424,7 +429,7 @@ func TestInlineApplyNeverOvertakesTheApplier(t *testing.T) {
 func TestDeposedLeaderOpensNoSnapshot(t *testing.T) {
 	for _, s := range []core.Status{{Role: core.Follower, Term: 2}, {Role: core.Leader, Term: 3}} {
 		m := new(Member)
-		m.status.Store(&statusChange{Status: s})
+		m.status.Store(&publishedStatus{Status: s})
 		if _, err := m.openView(2, 2); !errors.Is(err, errNotLeading) {
 			t.Errorf("%+v: %v", s, err)
 		}
@@ -436,7 +441,8 @@ func TestPeersChangeIsFlushed(t *testing.T) {
 	cfg.Env = env
 	var out core.Outcome
 	out.Applied.Changes = slices.Grow(out.Applied.Changes, 1)[:1] // the type is not exported
-	if newManualMember(t, cfg).noteConfig(out); env.n != 1 {
+	newManualMember(t, cfg).noteConfig(out)
+	if env.n != 1 {
 		t.Errorf("%d flushes", env.n)
 	}
 }
@@ -449,7 +455,8 @@ func TestProposalStartsInOneIterationIfThereIsALeader(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if m.runOnce(); m.Appends.Len() != want || p.Taken() != (want > 0) {
+		m.runOnce()
+		if m.Appends.Len() != want || p.Taken() != (want > 0) {
 			t.Errorf("voters %v: %d appends, taken %t", voters, m.Appends.Len(), p.Taken())
 		}
 	}
@@ -489,7 +496,7 @@ func TestLogIsRetainedOnlyAfterASuccessfulSnapshot(t *testing.T) {
 		m := newManualMember(t, testConfig(t, 1, 2))
 		m.sends.begin(2, 100)
 		m.SnapshotSent(2, err)
-		if got, _ := m.sends.wanted(); got != want {
+		if got, _ := m.sends.retention(); got != want {
 			t.Errorf("%v: log is retained from index %d, want %d", err, got, want)
 		}
 	}

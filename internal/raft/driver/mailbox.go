@@ -6,7 +6,7 @@ import "sync"
 // bound its size: the protocol's limits bound appends and applies, and Limits.InboxBytes bounds
 // messages.
 type Mailbox[T any] struct {
-	mu     sync.Mutex
+	mu     sync.Mutex // guards items and closed
 	items  []T
 	closed bool
 	wake   chan struct{} // signals that items may be non-empty
@@ -33,7 +33,7 @@ func (m *Mailbox[T]) put(item T) {
 func (m *Mailbox[T]) poke() {
 	select {
 	case m.wake <- struct{}{}:
-	default:
+	default: // a signal is pending, and the consumer takes all items after it
 	}
 }
 
@@ -55,6 +55,7 @@ func (m *Mailbox[T]) Len() int {
 	return len(m.items)
 }
 
+// close drops all items, and any that are put later, because the consumer has exited.
 func (m *Mailbox[T]) close() {
 	m.mu.Lock()
 	m.closed = true

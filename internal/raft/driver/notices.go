@@ -18,6 +18,14 @@ const noticeDelay = 2 * time.Millisecond
 // would supersede less than a fifth of them, and a follower's watchers wait for all the others.
 const sparseInterval = 5 * noticeDelay
 
+const (
+	// Each new interval between commits has a weight of 1/intervalSmoothing in the average.
+	intervalSmoothing = 16
+	// maxCountedInterval is low enough that a single pause moves the average by at most half of
+	// sparseInterval.
+	maxCountedInterval = intervalSmoothing / 2 * sparseInterval
+)
+
 // commitNotices holds back empty MsgApp messages, which only advance the commit index. The next
 // entries carry the same information and typically follow within a millisecond, so the delay halves
 // the number of messages. A notice is sent immediately if a client may be waiting for it: when the
@@ -25,18 +33,22 @@ const sparseInterval = 5 * noticeDelay
 // late notices.
 type commitNotices struct {
 	held []heldNotice // at most one per member
-	due  time.Time    // deadline for all held notices, or zero
+	due  time.Time    // the deadline for the held notices, or zero if none is set
 
-	lastCommit time.Time
-	interval   time.Duration // moving average of the time between commits
+	// Only the commits that find a notice held are sampled.
+	lastSample time.Time     // the time of the last sampled commit
+	interval   time.Duration // moving average of the time between sampled commits
 }
 
-// noteCommit reports whether commits are sparse. A single pause does not make them so.
-func (n *commitNotices) noteCommit(now time.Time) bool {
-	n.interval += (min(now.Sub(n.lastCommit), 8*sparseInterval) - n.interval) / 16
-	n.lastCommit = now
-	return n.interval > sparseInterval
+// sampleCommit adds the time since the last sampled commit to the moving average.
+func (n *commitNotices) sampleCommit(now time.Time) {
+	sample := min(now.Sub(n.lastSample), maxCountedInterval)
+	n.interval += (sample - n.interval) / intervalSmoothing
+	n.lastSample = now
 }
+
+// commitsAreSparse reports whether delaying notices would save too few messages.
+func (n *commitNotices) commitsAreSparse() bool { return n.interval > sparseInterval }
 
 type heldNotice struct {
 	to      group.MemberID
@@ -58,7 +70,8 @@ func (n *commitNotices) put(to group.MemberID, msg *raftpb.Message) {
 func (n *commitNotices) take(to group.MemberID) *raftpb.Message {
 	for i, h := range n.held {
 		if h.to == to {
-			if n.held = slices.Delete(n.held, i, i+1); len(n.held) == 0 {
+			n.held = slices.Delete(n.held, i, i+1)
+			if len(n.held) == 0 {
 				n.due = time.Time{} // a later notice gets the full delay
 			}
 			return h.message
@@ -67,9 +80,9 @@ func (n *commitNotices) take(to group.MemberID) *raftpb.Message {
 	return nil
 }
 
-// hold holds back msg if it is a commit notice, and reports whether it did. An append with entries
-// supersedes the member's held notice, and any other message but core.MsgDurable releases it.
-func (l *Loop) hold(to group.MemberID, msg *raftpb.Message) bool {
+// holdNotice holds back msg if it is a commit notice, and reports whether it did. An append with
+// entries supersedes the member's held notice. Any other message but core.MsgDurable releases it.
+func (l *Loop) holdNotice(to group.MemberID, msg *raftpb.Message) bool {
 	if msg.GetType() == raftpb.MsgApp {
 		if len(msg.GetEntries()) > 0 {
 			l.notices.take(to)
@@ -84,7 +97,8 @@ func (l *Loop) hold(to group.MemberID, msg *raftpb.Message) bool {
 	if msg.GetType() == core.MsgDurable {
 		return false
 	}
-	if held := l.notices.take(to); held != nil {
+	held := l.notices.take(to)
+	if held != nil {
 		l.outgoing.add(to, held)
 	}
 	return false
@@ -97,21 +111,26 @@ func (l *Loop) releaseNoticesFor(applies []core.Apply) {
 	if len(l.notices.held) == 0 || len(applies) == 0 {
 		return
 	}
-	if l.notices.noteCommit(l.cfg.Now()) {
+	l.notices.sampleCommit(l.cfg.Now())
+	if l.notices.commitsAreSparse() {
 		l.releaseNotices()
 		return
 	}
 	for _, a := range applies {
 		for _, e := range a.Entries() {
 			if e.GetType() != raftpb.EntryNormal {
+				// Followers must not learn of a configuration change late. The deadline is left to
+				// expire, which is harmless: it can only shorten the delay of a later notice.
 				l.sendNotices()
 				return
 			}
 			proposer := group.Proposer(e.GetData())
-			if group.Index(e.GetIndex()) <= l.core.ReportedDurable(proposer) {
+			commitsEarly := group.Index(e.GetIndex()) <= l.core.ReportedDurable(proposer)
+			if commitsEarly {
 				continue
 			}
-			if held := l.notices.take(proposer); held != nil {
+			held := l.notices.take(proposer)
+			if held != nil {
 				l.outgoing.add(proposer, held)
 			}
 		}
@@ -125,6 +144,7 @@ func (l *Loop) releaseNotices() {
 	l.sendNotices()
 }
 
+// sendNotices sends all held commit notices. The caller decides whether to cancel the deadline.
 func (l *Loop) sendNotices() {
 	for _, h := range l.notices.held {
 		l.outgoing.add(h.to, h.message)

@@ -6,7 +6,8 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// outbox groups messages by recipient, in a deterministic order.
+// outbox groups messages by recipient, in a deterministic order, which a map would not give the
+// simulator. A group has few members, so a linear search is fast. It belongs to one goroutine.
 type outbox []outboxEntry
 
 type outboxEntry struct {
@@ -16,8 +17,9 @@ type outboxEntry struct {
 
 func (o *outbox) add(to group.MemberID, msg *raftpb.Message) {
 	for i := range *o {
-		if m := &(*o)[i]; m.to == to {
-			m.messages = append(m.messages, msg)
+		entry := &(*o)[i]
+		if entry.to == to {
+			entry.messages = append(entry.messages, msg)
 			return
 		}
 	}
@@ -25,11 +27,12 @@ func (o *outbox) add(to group.MemberID, msg *raftpb.Message) {
 }
 
 // flush sends all collected messages.
-func (o *outbox) flush(out Environment) {
+func (o *outbox) flush(env Environment) {
 	for i := range *o {
-		if m := &(*o)[i]; len(m.messages) > 0 {
-			out.Send(m.to, m.messages)
-			m.messages = nil // the transport now owns the slice
+		entry := &(*o)[i]
+		if len(entry.messages) > 0 {
+			env.Send(entry.to, entry.messages)
+			entry.messages = nil // the transport now owns the slice
 		}
 	}
 }

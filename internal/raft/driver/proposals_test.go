@@ -44,7 +44,7 @@ func TestStopBetweenTakeAndPropose(t *testing.T) {
 	}
 	taken, _ := p.take()
 	p.stop(errTest)
-	p.proposed(taken, 1)
+	p.recordInflight(taken, 1)
 	wantUnknown(t, b, i)
 }
 
@@ -57,13 +57,13 @@ func TestResultLostInSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	taken, _ := p.take()
-	p.proposed(taken, 1)
+	p.recordInflight(taken, 1)
 	if _, _, err := p.add([]byte("y")); err != nil {
 		t.Fatal(err)
 	}
 	taken, _ = p.take()
-	p.proposed(taken, 2)
-	p.applied(2, []any{nil})
+	p.recordInflight(taken, 2)
+	p.deliverResults(2, []any{nil})
 	wantUnknown(t, first, i)
 }
 
@@ -114,7 +114,7 @@ func TestInboxLimit(t *testing.T) {
 		cfg:     Config{ID: 1, Limits: Limits{InboxBytes: 10_000}, Now: time.Now},
 		Inbox:   newMailbox[Item](),
 	}
-	m.status.Store(&statusChange{})
+	m.status.Store(&publishedStatus{})
 	const from group.MemberID = 2
 	for range 1000 {
 		m.Receive(from, []*raftpb.Message{{
@@ -188,18 +188,20 @@ func TestLateResult(t *testing.T) {
 		want [2]any
 		err  error
 	}{
-		"in flight":      {end: func(*proposals) {}, err: ErrInFlight},
-		"applied":        {func(p *proposals) { p.applied(1, []any{1, 2}) }, [2]any{1, 2}, nil},
-		"one withdrawn":  {func(p *proposals) { p.applied(1, []any{2}) }, [2]any{nil, 2}, nil},
-		"both withdrawn": {end: func(p *proposals) { p.applied(1, nil) }},
-		"snapshot":       {end: func(p *proposals) { p.lost(1) }, err: ErrResultLost},
+		"in flight": {end: func(*proposals) {}, err: ErrInFlight},
+		"applied": {func(p *proposals) { p.deliverResults(1, []any{1, 2}) },
+			[2]any{1, 2}, nil},
+		"one withdrawn": {func(p *proposals) { p.deliverResults(1, []any{2}) },
+			[2]any{nil, 2}, nil},
+		"both withdrawn": {end: func(p *proposals) { p.deliverResults(1, nil) }},
+		"snapshot":       {end: func(p *proposals) { p.failLost(1) }, err: ErrResultLost},
 		"stopped":        {end: func(p *proposals) { p.stop(errTest) }, err: ErrUnknown},
 	} {
 		p := &proposals{limits: testLimits, wake: func() {}}
 		_, _, _ = p.add([]byte("x"))
 		_, _, _ = p.add([]byte("y"))
 		b, _ := p.take()
-		p.proposed(b, 1)
+		p.recordInflight(b, 1)
 		_, first := p.giveUp(b, 0, nil, errTest)
 		for range testLimits.WaitTicks + 2 {
 			p.appendWithdrawals(nil)

@@ -7,15 +7,16 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 // Reading is a pending linearizable read. Reads that share a read index share a Done channel.
 type Reading struct {
 	member *Member
-	reads  *reads
+	reads  *reads // Member.reads or Member.indexReads
 	batch  *readBatch
-	left   atomic.Bool
+	left   atomic.Bool // leave has been called
 }
 
 // BeginRead starts a read that waits for a read index and for the state machine to reach it. The
@@ -34,15 +35,17 @@ func (r *Reading) begin(m *Member, all *reads) error {
 	if err != nil {
 		return err
 	}
-	r.member, r.reads, r.batch = m, all, b
+	r.member = m
+	r.reads = all
+	r.batch = b
 	return nil
 }
 
 // Done returns a channel that is closed when the result is available.
 func (r *Reading) Done() <-chan struct{} { return r.batch.done }
 
-// Result returns an index that the state machine has reached, or an error. Call it after Done is
-// closed.
+// Result ends the read, and returns its read index or an error. After BeginRead, the state machine
+// has reached that index. Call Result after Done is closed.
 func (r *Reading) Result() (group.Index, error) {
 	r.leave()
 	return r.batch.index, r.batch.err
@@ -59,46 +62,56 @@ func (r *Reading) GiveUp(cause error) (group.Index, error) {
 
 // leave releases the read's slot in Limits.WaitingReads, at most once.
 func (r *Reading) leave() {
-	if r.left.CompareAndSwap(false, true) {
-		r.batch.released.Add(1)
+	first := r.left.CompareAndSwap(false, true)
+	if first {
+		r.batch.releasedCount.Add(1)
 		r.reads.leave()
 	}
 }
 
 // reads queues readers until the next ReadIndex request. It is safe for concurrent use.
+//
+// A read never joins a batch whose index has been requested. That index may precede a write that
+// was acknowledged before the read began. A batch thus moves in one direction:
+//
+//	reads.next -> readQueue.requested -> readQueue.waiting -> finished
+//
+// It is in one place at a time, and is finished by the code that removes it, so it finishes once.
 type reads struct {
-	limit int
-	wake  func()
+	limit int    // Limits.WaitingReads
+	wake  func() // wakes the loop
 
-	mu      sync.Mutex
-	next    *readBatch // the batch that new readers join, or nil
-	waiting int        // reads that have not been released
-	now     int        // ticks since startup
-	stopped error
+	// mu guards the fields below, and the size of next.
+	mu           sync.Mutex
+	next         *readBatch // the batch that new readers join, or nil
+	waitingCount int        // reads that have not been released; at most limit
+	now          int        // ticks since startup
+	stopErr      error      // once it is set, next stays nil
 }
 
 // readBatch is a set of reads that share one read index.
 type readBatch struct {
-	done      chan struct{}
-	id        uint64      // of the core.Read event, once requested
-	size      int         // number of reads
-	createdAt int         // reads.now when the batch was created
-	index     group.Index // set before done is closed
-	err       error
-	released  atomic.Int64 // number of reads that no longer wait
+	done          chan struct{}
+	id            uint64       // of the core.Read event, once requested
+	size          int          // number of reads
+	createdAt     int          // reads.now when the batch was created
+	index         group.Index  // set before done is closed
+	err           error        // set before done is closed
+	releasedCount atomic.Int64 // number of reads that no longer wait
 }
 
+// join adds a read to the next batch, and returns that batch.
 func (r *reads) join() (*readBatch, error) {
 	r.mu.Lock()
-	if r.stopped != nil {
+	if r.stopErr != nil {
 		r.mu.Unlock()
-		return nil, r.stopped
+		return nil, r.stopErr
 	}
-	if r.waiting >= r.limit {
+	if r.waitingCount >= r.limit {
 		r.mu.Unlock()
 		return nil, ErrOverloaded
 	}
-	r.waiting++
+	r.waitingCount++
 	b := r.next
 	first := b == nil
 	if first {
@@ -107,7 +120,7 @@ func (r *reads) join() (*readBatch, error) {
 	}
 	b.size++
 	r.mu.Unlock()
-	if first {
+	if first { // group commit counts the later ones when its alarm is due
 		r.wake()
 	}
 	return b, nil
@@ -115,7 +128,7 @@ func (r *reads) join() (*readBatch, error) {
 
 func (r *reads) leave() {
 	r.mu.Lock()
-	r.waiting--
+	r.waitingCount--
 	r.mu.Unlock()
 }
 
@@ -126,7 +139,7 @@ func (r *reads) demand() demand {
 	if r.next == nil {
 		return demand{}
 	}
-	d := demand{queued: r.next.size, expected: r.next.size, outstanding: r.waiting}
+	d := demand{queued: r.next.size, expected: r.next.size, outstanding: r.waitingCount}
 	if d.queued >= groupMinRequests {
 		d.expected = math.MaxInt // waiting for an exact count costs CPU and does not help reads
 	}
@@ -142,8 +155,8 @@ func (r *reads) take() *readBatch {
 	return b
 }
 
-// tick fails the reads, in r or in q, that have waited longer than limit ticks. If limit is zero,
-// it only discards abandoned batches. It must be called on the loop.
+// tick advances the clock, and fails the reads in r or in q that have waited longer than limit
+// ticks. If limit is zero, it only discards abandoned batches. It must be called on the loop.
 func (r *reads) tick(q *readQueue, limit int, leaderless bool) {
 	r.mu.Lock()
 	r.now++
@@ -152,47 +165,59 @@ func (r *reads) tick(q *readQueue, limit int, leaderless bool) {
 		q.discardAbandoned()
 		return
 	}
-	late := ErrTimedOut
+	cause := ErrTimedOut
 	if leaderless {
-		late = ErrNoLeader
+		cause = ErrNoLeader
 	}
-	late = fmt.Errorf("%w: read not served after %d ticks", late, limit)
+	expiry := fmt.Errorf("%w: read not served after %d ticks", cause, limit)
 	r.mu.Lock()
 	now := r.now
-	if b := r.next; b != nil && now-b.createdAt > limit {
+	isExpired := func(b *readBatch) bool { return now-b.createdAt > limit }
+	if r.next != nil && isExpired(r.next) {
+		r.next.finish(expiry)
 		r.next = nil
-		b.finish(late)
 	}
 	r.mu.Unlock()
-	expire := func(b *readBatch) bool {
-		if now-b.createdAt <= limit {
-			return false
+	q.requested = failReadBatches(q.requested, expiry, isExpired)
+	q.waiting = failReadBatches(q.waiting, expiry, isExpired)
+}
+
+// failReadBatches fails the selected batches with err, and returns the others. It filters in place.
+func failReadBatches(batches []*readBatch, err error, selected func(*readBatch) bool) []*readBatch {
+	kept := batches[:0]
+	for _, b := range batches {
+		if selected(b) {
+			b.finish(err)
+		} else {
+			kept = append(kept, b)
 		}
-		b.finish(late)
-		return true
 	}
-	q.requested = slices.DeleteFunc(q.requested, expire)
-	q.waiting = slices.DeleteFunc(q.waiting, expire)
+	clear(batches[len(kept):]) // do not retain the failed batches
+	return kept
 }
 
 // reject fails all reads in r and in q. It must be called on the loop.
 func (r *reads) reject(q *readQueue, cause error) {
-	if b := r.take(); b != nil {
+	b := r.take()
+	if b != nil {
 		b.finish(cause)
 	}
 	q.stop(cause)
 }
 
+// stop fails the next batch and all later reads. Loop.Shutdown fails the batches in the loop's
+// queue.
 func (r *reads) stop(cause error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.stopped = cause
+	r.stopErr = cause
 	if r.next != nil {
 		r.next.finish(cause)
 		r.next = nil
 	}
 }
 
+// finish wakes the readers of the batch.
 func (b *readBatch) finish(err error) {
 	b.err = err
 	close(b.done)
@@ -217,16 +242,22 @@ func (q *readQueue) request(b *readBatch) uint64 {
 }
 
 // confirm records the index of request id. The Core confirms requests in order.
-func (q *readQueue) confirm(id uint64, index group.Index) {
-	if len(q.requested) == 0 || q.requested[0].id != id {
-		return // a probe, or a batch that has timed out
+func (q *readQueue) confirm(id uint64, index group.Index) error {
+	if len(q.requested) == 0 || id < q.requested[0].id {
+		return nil // a probe, or a batch that has timed out
 	}
-	q.requested[0].index = index
-	q.waiting = append(q.waiting, q.requested[0])
+	b := q.requested[0]
+	if id != b.id { // b would block all later batches
+		return assert.Failed("read %d is confirmed before read %d", b.id, id)
+	}
+	b.index = index
+	q.waiting = append(q.waiting, b)
 	q.requested = slices.Delete(q.requested, 0, 1)
+	return nil
 }
 
-// release completes the batches whose index has been applied.
+// release completes the batches whose index has been applied. It stops at the first other one,
+// because waiting longer is always safe.
 func (q *readQueue) release(applied group.Index) {
 	n := 0
 	for n < len(q.waiting) && q.waiting[n].index <= applied {
@@ -236,17 +267,15 @@ func (q *readQueue) release(applied group.Index) {
 	q.waiting = slices.Delete(q.waiting, 0, n)
 }
 
-// discardAbandoned keeps the queue from growing while the state machine makes no progress.
+// discardAbandoned drops the waiting batches whose readers have all given up. The queue would
+// otherwise grow while the state machine makes no progress.
 func (q *readQueue) discardAbandoned() {
-	q.waiting = slices.DeleteFunc(q.waiting, func(b *readBatch) bool {
-		if b.released.Load() < int64(b.size) {
-			return false
-		}
-		b.finish(ErrTimedOut)
-		return true
-	})
+	isAbandoned := func(b *readBatch) bool { return b.releasedCount.Load() >= int64(b.size) }
+	q.waiting = failReadBatches(q.waiting, ErrTimedOut, isAbandoned)
 }
 
+// stop fails all batches. It keeps the last ID, because the Core may still confirm earlier
+// requests, which must not match later batches.
 func (q *readQueue) stop(cause error) {
 	for _, b := range slices.Concat(q.waiting, q.requested) {
 		b.finish(cause)

@@ -9,20 +9,6 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// noteConfig reports applied configuration changes to the waiting caller, logs them and starts a
-// flush.
-func (m *Member) noteConfig(out core.Outcome) {
-	if len(out.Applied.Changes) == 0 && len(out.Changes) == 0 {
-		return
-	}
-	m.changes.applied(out.Changes, out.Applied.Position)
-	if len(out.Applied.Changes) > 0 {
-		m.Flush() // removed members wait until the change is durable
-		m.cfg.Logger.Info("applied configuration change", "index", out.Applied.Position.ConfigIndex,
-			"config", fmt.Sprintf("%+v", out.Applied.Position.Config))
-	}
-}
-
 // removedElectionTimeouts is how many election timeouts a removed member waits for confirmation
 // before it stops anyway.
 const removedElectionTimeouts = 30
@@ -31,14 +17,20 @@ const removedElectionTimeouts = 30
 // core.Removal), or after a timeout if the other members do not confirm the removal.
 func (l *Loop) tickRemoval() error {
 	pos := l.applier.Position()
-	told, done := l.removal.state()
-	if !told && !pos.Removed(l.cfg.ID) {
+	stage := l.removal.current()
+	applied := pos.Removed(l.cfg.ID)
+	if stage == removalUnreported && !applied {
 		return nil
 	}
-	if !done && !pos.Removed(l.cfg.ID) && l.core.HasActiveLeader() {
-		l.removedTicks = 0 // one peer's word is not enough (invariant R63)
+	// An unconfirmed report must not stop a member that has an active leader (invariant R63), so
+	// the timeout restarts.
+	onlyClaimed := stage == removalReported && !applied
+	if onlyClaimed && l.core.HasActiveLeader() {
+		l.removedTicks = 0
 	}
-	if l.removedTicks++; done || l.removedTicks > removedElectionTimeouts*l.cfg.ElectionTicks {
+	l.removedTicks++
+	timedOut := l.removedTicks > removedElectionTimeouts*l.cfg.ElectionTicks
+	if stage == removalConfirmed || timedOut {
 		return fmt.Errorf("%w (configuration index %d)", ErrRemoved, pos.ConfigIndex)
 	}
 	return nil
@@ -51,26 +43,45 @@ func (m *Member) Removed(by group.MemberID) {
 	others := slices.DeleteFunc(slices.Clone(pos.Config.Voters), func(id group.MemberID) bool {
 		return id == m.cfg.ID
 	})
+	// The index of the removal is unknown. It is at least the next one after this configuration's.
 	m.removal.record(core.Notice{By: by, At: pos.ConfigIndex + 1, Voters: others}, pos)
 }
+
+// removalStage is what the other members have reported about this member's removal. It only
+// advances.
+type removalStage int
+
+const (
+	removalUnreported removalStage = iota
+	removalReported                // by at least one peer
+	removalConfirmed               // by a majority of the remaining voters
+)
 
 // removal collects other members' confirmations of this member's removal. It is safe for concurrent
 // use.
 type removal struct {
-	mu             sync.Mutex
-	core           *core.Removal
-	notified, done bool
+	mu    sync.Mutex // guards the fields below
+	core  *core.Removal
+	stage removalStage
 }
 
-func (d *removal) record(n core.Notice, pos group.Position) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.notified = true
-	d.done = d.done || d.core.Told(n, pos)
+// record adds a peer's notice. pos is the position of the local state machine.
+func (r *removal) record(n core.Notice, pos group.Position) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.stage == removalConfirmed {
+		return
+	}
+	confirmed := r.core.Told(n, pos)
+	if confirmed {
+		r.stage = removalConfirmed
+	} else {
+		r.stage = removalReported
+	}
 }
 
-func (d *removal) state() (told, done bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.notified, d.done
+func (r *removal) current() removalStage {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.stage
 }

@@ -36,7 +36,7 @@ func (s *failingState) Repair(pos group.Position, _ func(group.StateMachine) err
 	return nil
 }
 
-func TestR80LeaderWithoutSuccessorIsRepaired(t *testing.T) {
+func TestLeaderWithoutSuccessorIsRepaired(t *testing.T) {
 	for writes, want := range map[bool]core.Role{false: core.Leader, true: core.Follower} {
 		cfg := testConfig(t, 1, 2)
 		state := &failingState{positionOnly: *cfg.StateMachine.(*positionOnly), writes: writes}

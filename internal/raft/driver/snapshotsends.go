@@ -17,13 +17,13 @@ import (
 // is retained for them from the snapshot's index on, so that they do not need another snapshot as
 // soon as they have installed the first. It is safe for concurrent use.
 type snapshotSends struct {
-	mu sync.Mutex
+	mu sync.Mutex // guards to
 	to map[group.MemberID]snapshotSend
 }
 
 type snapshotSend struct {
-	from    group.Index // lowest log index that the member needs
-	sending bool
+	from    group.Index   // lowest log index that the member needs
+	sending bool          // the transfer is in progress; afterward, the member is catching up
 	bytes   *atomic.Int64 // snapshot bytes sent so far
 }
 
@@ -36,6 +36,7 @@ func (s *snapshotSends) begin(to group.MemberID, at group.Index) *atomic.Int64 {
 		s.to = make(map[group.MemberID]snapshotSend)
 	}
 	sentBytes := new(atomic.Int64)
+	// from is never 0, because that is the result of retention when no entry is needed.
 	s.to[to] = snapshotSend{from: max(1, at), sending: true, bytes: sentBytes}
 	return sentBytes
 }
@@ -45,34 +46,44 @@ func (s *snapshotSends) end(to group.MemberID, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	send, found := s.to[to]
-	switch {
-	case found && ok:
-		send.sending = false
-		s.to[to] = send
-	case found:
-		delete(s.to, to)
+	if !found {
+		return // the transfer has ended before its view was opened
 	}
+	if !ok {
+		delete(s.to, to) // a retry opens a newer view, which does not need these entries
+		return
+	}
+	send.sending = false
+	s.to[to] = send
 }
 
-// observe drops the members that have caught up or are inactive. progress is nil on a member that
-// is not the leader.
+// isSending reports whether a transfer to a member is in progress.
+func (s *snapshotSends) isSending(to group.MemberID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.to[to].sending
+}
+
+// observe advances the indexes that the members need, and drops the members that have caught up or
+// are inactive. progress is nil on a member that is not the leader.
 func (s *snapshotSends) observe(progress []core.Progress) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.to) == 0 {
 		return
 	}
-	last := group.Index(0)
-	at := make(map[group.MemberID]core.Progress)
+	highestMatch := group.Index(0)
+	byMember := make(map[group.MemberID]core.Progress)
 	for _, p := range progress {
-		last = max(last, p.Match)
-		at[p.Member] = p
+		highestMatch = max(highestMatch, p.Match)
+		byMember[p.Member] = p
 	}
 	for id, send := range s.to {
-		p, known := at[id]
+		p, known := byMember[id]
 		switch {
 		case send.sending:
-		case !known, !p.Active, p.Match >= last:
+			continue // only end removes a transfer in progress
+		case !known, !p.Active, p.Match >= highestMatch:
 			delete(s.to, id)
 		default:
 			send.from = max(send.from, p.Match)
@@ -81,9 +92,9 @@ func (s *snapshotSends) observe(progress []core.Progress) {
 	}
 }
 
-// wanted returns the lowest index to retain, or 0, and the bytes sent so far of the largest
+// retention returns the lowest index to retain, or 0, and the bytes sent so far of the largest
 // snapshot. Retaining up to that much log is cheaper than sending another snapshot.
-func (s *snapshotSends) wanted() (lowest group.Index, snapshotBytes int64) {
+func (s *snapshotSends) retention() (lowest group.Index, snapshotBytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, send := range s.to {
@@ -109,28 +120,30 @@ func (l *Loop) sendSnapshot(to group.MemberID, msg *raftpb.Message) {
 // openView opens the state machine view to send as a snapshot. The transport calls it when the
 // transfer starts.
 func (m *Member) openView(to group.MemberID, term group.Term) (group.View, error) {
-	leading := func() error {
+	checkLeader := func() error {
 		if s := m.status.Load(); s.Role != core.Leader || s.Term != term {
 			return fmt.Errorf("snapshot for term %d: %w", term, errNotLeading)
 		}
 		return nil
 	}
-	if err := leading(); err != nil {
+	if err := checkLeader(); err != nil {
 		return nil, err
 	}
+	// The log is retained before the view is opened, so that no truncation can come between the
+	// two.
 	sentBytes := m.sends.begin(to, m.applier.Position().Index)
 	view, err := m.cfg.StateMachine.View()
 	if err != nil {
 		return nil, err
 	}
-	return &sentView{View: view, leading: leading, sentBytes: sentBytes}, nil
+	return &sentView{View: view, checkLeader: checkLeader, sentBytes: sentBytes}, nil
 }
 
 // sentView is a view that counts the bytes sent and fails once this member loses leadership.
 type sentView struct {
 	group.View
-	leading   func() error
-	sentBytes *atomic.Int64
+	checkLeader func() error
+	sentBytes   *atomic.Int64
 }
 
 // WriteTo implements io.WriterTo.
@@ -145,7 +158,7 @@ type sentWriter struct {
 }
 
 func (w sentWriter) Write(b []byte) (int, error) {
-	if err := w.view.leading(); err != nil {
+	if err := w.view.checkLeader(); err != nil {
 		return 0, err
 	}
 	n, err := w.Writer.Write(b)

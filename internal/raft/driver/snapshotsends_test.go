@@ -14,7 +14,7 @@ func TestLogIsRetainedForSnapshotReceivers(t *testing.T) {
 	var s snapshotSends
 	check := func(when string, want group.Index) {
 		t.Helper()
-		if got, _ := s.wanted(); got != want {
+		if got, _ := s.retention(); got != want {
 			t.Errorf("%s: log is retained from index %d, want %d", when, got, want)
 		}
 	}

@@ -19,19 +19,22 @@ const unreportedTimeouts = 2
 
 // tickDisk transfers leadership if the leader's log writes have stalled for an election timeout.
 func (l *Loop) tickDisk() {
-	l.stalledTicks++
-	if l.writing == 0 { // an idle disk is not stalled; accept resets the count after each write
+	if l.pendingAppends == 0 { // an idle disk is not stalled
 		l.stalledTicks = 0
+		return
 	}
+	l.stalledTicks++ // acceptEvent resets the count after each write
 	// A transfer that fails is repeated after another timeout.
-	if l.stalledTicks == 0 || l.stalledTicks%l.cfg.ElectionTicks != 0 {
+	timeoutElapsed := l.stalledTicks%l.cfg.ElectionTicks == 0
+	if !timeoutElapsed {
 		return
 	}
 	to := l.core.Successor()
 	if to == 0 {
 		return
 	}
-	if best := l.bestFollower(); l.lagsBehind(to, best) {
+	best := l.bestFollower()
+	if l.lagsBehind(to, best) {
 		to = best.id
 	}
 	l.cfg.Logger.Warn("Raft log disk stalled; transferring leadership", "to", to.String())
@@ -51,7 +54,8 @@ func (l *Loop) tickApply() {
 
 	// A leader whose log has stalled too cannot vote for its successor. tickDisk considers that.
 	logWorks := l.stalledTicks < l.cfg.ElectionTicks
-	if own.age() < l.cfg.StallTicks || !logWorks || own.ticks < l.nextHandover {
+	overdue := own.age() >= l.cfg.StallTicks
+	if !overdue || !logWorks || own.ticks < l.nextHandover {
 		return
 	}
 	if to := l.fasterFollower(); to != 0 {
@@ -94,19 +98,27 @@ func (m *Member) caughtUpFollowers() (ids []group.MemberID) {
 	return ids
 }
 
-// bestFollower returns the report with the newest backlog among caughtUpFollowers, or nil.
+// bestFollower returns the report with the lowest age among caughtUpFollowers, or nil.
 func (m *Member) bestFollower() (best *peerBacklog) {
 	for _, id := range m.caughtUpFollowers() {
-		if p := m.peers.find(id); p != nil && (best == nil || p.age < best.age) {
-			best = p
+		report := m.peers.find(id)
+		if report == nil {
+			continue
+		}
+		if best == nil || report.age < best.age {
+			best = report
 		}
 	}
 	return best
 }
 
-// lagMargin is the margin of trails for the choice of a successor. It is far below StallTicks,
-// because a better choice costs no additional election.
-func (m *Member) lagMargin() int { return max(m.cfg.ElectionTicks/2, 2) }
+// minLagMarginTicks keeps two equal members from trailing each other. Their ticks are not
+// synchronized, so the ages of the same backlog can differ by one.
+const minLagMarginTicks = 2
+
+// lagMargin is the margin of trails for the choice of a successor. Half an election timeout is far
+// below StallTicks, because a better choice costs no additional election.
+func (m *Member) lagMargin() int { return max(m.cfg.ElectionTicks/2, minLagMarginTicks) }
 
 // lagsBehind reports whether a follower is known to be a worse successor than best, which may be
 // nil.
@@ -119,9 +131,10 @@ func (m *Member) lagsBehind(id group.MemberID, best *peerBacklog) bool {
 // called in a function that was passed to Do.
 func (m *Member) TransferToBest() core.Event {
 	best := m.bestFollower()
-	if slices.ContainsFunc(m.core.Progress(), func(p core.Progress) bool {
+	anyLags := slices.ContainsFunc(m.core.Progress(), func(p core.Progress) bool {
 		return !p.Learner && m.lagsBehind(p.Member, best)
-	}) {
+	})
+	if anyLags { // implies that best is not nil
 		return core.TransferLeadership{To: best.id}
 	}
 	// Among equals, the first to respond is the best, because another may just have stopped.
@@ -143,10 +156,10 @@ func (m *Member) Progress() []core.Progress {
 // applyStall is the part of the measurements that other goroutines read. Its times are values of
 // Member.uptime, or 0.
 type applyStall struct {
-	// since is when the state machine last applied an entry, if it has stalled.
+	// since is when a tick first found the state machine without progress, if it has stalled.
 	since atomic.Int64
-	// inlineSince is when the loop began to apply entries, while it does. The loop cannot tick
-	// then, so no tick would notice that it hangs.
+	// inlineSince is the start of the inline apply in progress. The loop cannot tick during
+	// one, so no tick would notice that it hangs.
 	inlineSince atomic.Int64
 }
 
@@ -154,17 +167,17 @@ type applyStall struct {
 // catches up, has not stalled. Neither has one that is replacing its state.
 func (l *Loop) publishStall() {
 	own := &l.backlog
-	replacing := l.settle != nil || l.suspended || l.repairs.active.Load()
+	replacing := l.settle != nil || l.coreSuspended || l.repairState.active.Load()
 	if own.stuckTicks == 0 || replacing {
 		l.stuckSince = 0
 	} else if l.stuckSince == 0 {
-		l.stuckSince, l.stuckFrom = l.uptime(), own.ticks
+		l.stuckSince = l.uptime()
+		l.stuckSinceTick = own.ticks
 	}
-	stalled := l.stuckSince != 0 && own.ticks-l.stuckFrom >= l.cfg.StallTicks &&
-		slices.ContainsFunc(l.peers, func(p peerBacklog) bool {
-			return p.outpaces(own, l.cfg.StallTicks)
-		})
-	if stalled {
+	overdue := l.stuckSince != 0 && own.ticks-l.stuckSinceTick >= l.cfg.StallTicks
+	// A command that takes long on all members is no stall, so some peer must have done better.
+	outpaces := func(p peerBacklog) bool { return p.outpaces(own, l.cfg.StallTicks) }
+	if overdue && slices.ContainsFunc(l.peers, outpaces) {
 		l.stall.since.Store(l.stuckSince)
 	} else {
 		l.stall.since.Store(0)
@@ -174,7 +187,7 @@ func (l *Loop) publishStall() {
 // ApplyStall implements replica.Member.ApplyStall. tick is the interval of the member's clock.
 func (m *Member) ApplyStall(tick time.Duration) time.Duration {
 	// A repair makes the loop wait for the state machine.
-	if m.cfg.StallTicks <= 0 || m.repairs.active.Load() {
+	if m.cfg.StallTicks <= 0 || m.repairState.active.Load() {
 		return 0
 	}
 	if since := m.stall.since.Load(); since != 0 {
@@ -182,7 +195,8 @@ func (m *Member) ApplyStall(tick time.Duration) time.Duration {
 	}
 	// The loop applies only cheap entries, so no comparison with a peer is needed.
 	if since := m.stall.inlineSince.Load(); since != 0 {
-		if took := time.Duration(m.uptime() - since); took >= time.Duration(m.cfg.StallTicks)*tick {
+		took := time.Duration(m.uptime() - since)
+		if took >= time.Duration(m.cfg.StallTicks)*tick {
 			return took
 		}
 	}
@@ -190,4 +204,4 @@ func (m *Member) ApplyStall(tick time.Duration) time.Duration {
 }
 
 // uptime returns a monotonic time in nanoseconds, which is never 0.
-func (m *Member) uptime() int64 { return int64(m.cfg.Now().Sub(m.started)) + 1 }
+func (m *Member) uptime() int64 { return int64(m.cfg.Now().Sub(m.startedAt)) + 1 }

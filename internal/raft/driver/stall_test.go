@@ -126,7 +126,7 @@ func TestLeaderWithStalledStateMachine(t *testing.T) {
 		m := newStalledLeader(t, cfg)
 		m.respond(raftpb.MsgAppResp, 2)
 		m.runOnce()
-		m.writing = 0 // the log works
+		m.pendingAppends = 0 // the log works
 		var to group.MemberID
 		var at int
 		for tick := 1; tick <= 60; tick++ {

@@ -8,8 +8,9 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// statusChange is a status with a channel that is closed when the leader, term or role changes.
-type statusChange struct {
+// publishedStatus is an immutable status, with a channel that is closed when the leader, term or
+// role changes.
+type publishedStatus struct {
 	core.Status
 	next chan struct{}
 }
@@ -30,7 +31,8 @@ func (m *Member) LeaderChanged() (core.Status, <-chan struct{}) {
 // Ready returns a channel that is closed once the member has applied an entry of its current term.
 func (m *Member) Ready() <-chan struct{} { return m.ready }
 
-// Queued returns the number of requests waiting to be proposed.
+// Queued returns the number of commands waiting to be proposed. It includes withdrawn commands
+// until their batch leaves the queue, and is meaningless after Stop.
 func (m *Member) Queued() int {
 	m.proposals.mu.Lock()
 	defer m.proposals.mu.Unlock()
@@ -39,18 +41,26 @@ func (m *Member) Queued() int {
 
 // publish makes status changes visible to other goroutines, and closes ready when appropriate.
 func (l *Loop) publish() {
-	now, before := l.core.Status(), l.status.Load()
-	if now != before.Status {
-		if now.Leader == before.Leader && now.Term == before.Term && now.Role == before.Role {
-			l.status.Store(&statusChange{Status: now, next: before.next})
-		} else {
-			l.cfg.Logger.Info("leadership changed", "leader", now.Leader.String(), "term", now.Term,
-				"role", now.Role.String())
-			l.status.Store(&statusChange{Status: now, next: make(chan struct{})})
-			close(before.next)
-		}
+	current := l.core.Status()
+	before := l.status.Load()
+	sameLeadership := current.Leader == before.Leader && current.Term == before.Term &&
+		current.Role == before.Role
+	switch {
+	case current == before.Status:
+		// There is nothing to publish.
+	case sameLeadership:
+		l.status.Store(&publishedStatus{Status: current, next: before.next})
+	default:
+		l.cfg.Logger.Info("leadership changed", "leader", current.Leader.String(),
+			"term", current.Term, "role", current.Role.String())
+		l.Journal.LeadershipChanged(before.Status, current)
+		// The new status is stored first, so that a goroutine that is woken finds it.
+		l.status.Store(&publishedStatus{Status: current, next: make(chan struct{})})
+		close(before.next)
 	}
-	if !l.isReady && now.Leader != 0 && l.applier.Position().Term == now.Term {
+	// An applied entry of the current term implies that all entries that earlier leaders have
+	// committed are applied too.
+	if !l.isReady && current.Leader != 0 && l.applier.Position().Term == current.Term {
 		l.isReady = true
 		close(l.ready)
 	}
@@ -59,12 +69,12 @@ func (l *Loop) publish() {
 // publishStopped publishes the final status, in which the member neither leads nor knows a leader.
 func (l *Loop) publishStopped() {
 	before := l.status.Load()
-	now := before.Status
-	now.Leader = 0
-	if now.Role != core.Learner {
-		now.Role = core.Follower
+	current := before.Status
+	current.Leader = 0
+	if current.Role != core.Learner {
+		current.Role = core.Follower
 	}
-	l.status.Store(&statusChange{Status: now, next: make(chan struct{})})
+	l.status.Store(&publishedStatus{Status: current, next: make(chan struct{})})
 	close(before.next)
 }
 

@@ -12,11 +12,13 @@ import (
 
 func TestContactIsWithTheLeader(t *testing.T) {
 	m := &Member{cfg: Config{Now: time.Now}}
-	m.status.Store(&statusChange{Status: core.Status{Leader: 1}})
-	if m.recordContact(2); !m.LastContact().IsZero() {
+	m.status.Store(&publishedStatus{Status: core.Status{Leader: 1}})
+	m.recordContact(2)
+	if !m.LastContact().IsZero() {
 		t.Error("a message from a follower updated LastContact")
 	}
-	if m.recordContact(1); m.LastContact().IsZero() {
+	m.recordContact(1)
+	if m.LastContact().IsZero() {
 		t.Error("a message from the leader did not update LastContact")
 	}
 }
@@ -32,10 +34,11 @@ func TestOnlyLeadershipChangesAreSignaled(t *testing.T) {
 		"commit index": {func(s *core.Status) { s.Committed++ }, false},
 	} {
 		m := newManualMember(t, testConfig(t, 1, 2))
-		before := &statusChange{Status: m.core.Status(), next: make(chan struct{})}
+		before := &publishedStatus{Status: m.core.Status(), next: make(chan struct{})}
 		c.change(&before.Status)
 		m.status.Store(before)
-		if m.publish(); isClosed(before.next) != c.signaled || m.Leadership() != m.core.Status() {
+		m.publish()
+		if isClosed(before.next) != c.signaled || m.Leadership() != m.core.Status() {
 			t.Errorf("%s: signaled %t, status %+v", name, isClosed(before.next), m.Leadership())
 		}
 	}
@@ -46,8 +49,9 @@ func TestStoppedMemberDoesNotLead(t *testing.T) {
 		core.Leader: core.Follower, core.Learner: core.Learner,
 	} {
 		l := &Loop{Member: new(Member)}
-		l.status.Store(&statusChange{core.Status{Role: role, Leader: 1}, make(chan struct{})})
-		if l.publishStopped(); l.Leadership() != (core.Status{Role: want}) {
+		l.status.Store(&publishedStatus{core.Status{Role: role, Leader: 1}, make(chan struct{})})
+		l.publishStopped()
+		if l.Leadership() != (core.Status{Role: want}) {
 			t.Errorf("%s: stopped with %+v", role, l.Leadership())
 		}
 	}

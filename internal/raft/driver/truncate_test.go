@@ -88,8 +88,8 @@ func TestTruncate(t *testing.T) {
 			}
 			cfg := Config{Log: log, Limits: c.limits, StateMachine: state}
 			w := (&Member{cfg: cfg, applier: applier}).NewWriter()
-			w.flushing.now = make(chan struct{}) // pretend that a flush is running
-			w.status.Store(&statusChange{Status: core.Status{Applied: 1000 - c.unheard}})
+			w.flushState.running = make(chan struct{}) // pretend that a flush is running
+			w.status.Store(&publishedStatus{Status: core.Status{Applied: 1000 - c.unheard}})
 			w.keepFrom.Store(c.follower)
 			w.KeepLog(c.archive)
 			if c.receiver != 0 {
@@ -124,7 +124,7 @@ func TestLongLogStartsAFlush(t *testing.T) {
 		cfg := Config{Log: log, StateMachine: state, Env: env}
 		cfg.Limits.LogFlushBytes = c.limit
 		w := (&Member{cfg: cfg, applier: applier}).NewWriter()
-		w.status.Store(&statusChange{})
+		w.status.Store(&publishedStatus{})
 		if err := w.truncate(); err != nil || env.n != c.flushes {
 			t.Errorf("%+v: %d flushes, %v", c, env.n, err)
 		}

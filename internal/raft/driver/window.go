@@ -17,6 +17,9 @@ const (
 	paceDivisor     = 2
 	maxPaceInterval = 2 * time.Millisecond
 	paceBurst       = 2
+	// spreadBatches is the number of evenly spaced batches that fill one round trip. It leaves a
+	// quarter of the Core's limit unused.
+	spreadBatches = core.MaxInflightBatches * 3 / 4
 	// floorTicks is the number of ticks with samples over which a latency floor is the minimum.
 	floorTicks = 8
 )
@@ -36,7 +39,7 @@ type window struct {
 	// due is the time at which a waiting batch must be reconsidered, or zero.
 	due       time.Time
 	saturated bool      // the queueing delay exceeds the floor
-	paced     time.Time // when the next batch would start if all had kept their interval
+	nextStart time.Time // when the next batch would start if all had kept their interval
 
 	// One batch per round trip is timed. timedAt is zero if none is.
 	timedID   uint64
@@ -51,55 +54,70 @@ type demand struct {
 	outstanding int // queued or in flight, now or recently
 }
 
-// mayStart reports whether to start the next batch now, given the number of batches in flight. If
-// not, the loop must call it again at w.due, or when a batch completes.
-func (w *window) mayStart(now time.Time, floor time.Duration, d demand, inflight int) bool {
-	delay := slices.Min(w.latencies[:]) - floor
-	w.saturated = delay > floor || w.saturated && slices.Max(w.latencies[:])-floor > floor
+// admit schedules the next batch, given the number of batches in flight. If it returns true, the
+// caller must start the batch now. Otherwise the loop must call it again at w.due, or when a batch
+// completes.
+func (w *window) admit(now time.Time, floor time.Duration, d demand, inflight int) bool {
+	// The state changes only if all recent samples agree.
+	lowestDelay := slices.Min(w.latencies[:]) - floor
+	if lowestDelay > floor {
+		w.saturated = true
+	} else if w.saturated {
+		highestDelay := slices.Max(w.latencies[:]) - floor
+		w.saturated = highestDelay > floor
+	}
 	closed := w.saturated && d.outstanding >= groupMinRequests
 	if closed && inflight == 0 {
 		w.due = time.Time{}
-		if pause := w.group.pause(now, w.latencies[0]-floor, d.queued, d.expected); pause > 0 {
+		pause := w.group.planPause(now, w.latencies[0]-floor, d.queued, d.expected)
+		if pause > 0 {
 			w.due = now.Add(pause)
 		}
 		return w.due.IsZero()
 	}
 	w.reset()
 	if closed {
-		return false
+		return false // the completion of the batch in flight wakes the loop
 	}
 	// Spread the batches over the round trip, so that they do not exhaust the Core's limit.
-	interval := max(delay/paceDivisor, floor/(core.MaxInflightBatches*3/4))
-	interval = min(interval, maxPaceInterval)
-	if at := w.paced.Add(-paceBurst * interval); inflight > 0 && now.Before(at) {
-		w.due = at
+	spreadInterval := floor / spreadBatches
+	interval := min(max(lowestDelay/paceDivisor, spreadInterval), maxPaceInterval)
+	earliestStart := w.nextStart.Add(-paceBurst * interval)
+	if inflight > 0 && now.Before(earliestStart) {
+		w.due = earliestStart
 		return false
 	}
-	if inflight == 0 || w.paced.Before(now) {
-		w.paced = now
+	// The schedule restarts after a pause, so that idle time does not allow a longer burst.
+	if inflight == 0 || w.nextStart.Before(now) {
+		w.nextStart = now
 	}
-	w.paced = w.paced.Add(interval)
+	w.nextStart = w.nextStart.Add(interval)
 	return true
 }
 
 // reset records that no batch is waiting for a timer.
-func (w *window) reset() { w.due, w.group.began = time.Time{}, time.Time{} }
+func (w *window) reset() {
+	w.due = time.Time{}
+	w.group.waitingSince = time.Time{}
+}
 
-// started records that batch id has started.
-func (w *window) started(id uint64, now time.Time) {
+// recordStart records that batch id has started.
+func (w *window) recordStart(id uint64, now time.Time) {
 	if w.timedAt.IsZero() {
-		w.timedID, w.timedAt = id, now
+		w.timedID = id
+		w.timedAt = now
 	}
 }
 
-// completed records that the batches up to id have completed. It reports whether that added a
-// sample to w.latencies.
-func (w *window) completed(id uint64, now func() time.Time) bool {
+// recordCompletion records that the batches up to id have completed. It reports whether that added
+// a sample to w.latencies. now is a function, so that the clock is read only for a sample.
+func (w *window) recordCompletion(id uint64, now func() time.Time) bool {
 	if w.timedAt.IsZero() || id < w.timedID {
 		return false
 	}
 	copy(w.latencies[1:], w.latencies[:])
-	w.latencies[0], w.timedAt = now().Sub(w.timedAt), time.Time{}
+	w.latencies[0] = now().Sub(w.timedAt)
+	w.timedAt = time.Time{}
 	return true
 }
 
@@ -108,16 +126,18 @@ type latencyFloor struct {
 	// network is measured with ReadIndex requests, which involve neither a disk nor the state
 	// machine. A member that has no reads sends a probe, at most once per tick and only while its
 	// writes overlap.
-	network, sync recentMin
-	term          group.Term // in which the timed batches started
-	probeWanted   bool
-	probed        bool // a ReadIndex request was started since the last tick
+	network     recentMin
+	sync        recentMin  // measured with the local writes of entries
+	term        group.Term // in which the timed batches started
+	probeWanted bool       // writes have overlapped since the last tick
+	probed      bool       // a ReadIndex request was started since the last tick
 }
 
 func (f *latencyFloor) tick() {
 	f.network.tick()
 	f.sync.tick()
-	f.probeWanted, f.probed = false, false
+	f.probeWanted = false
+	f.probed = false
 }
 
 // recentMin is the minimum of the samples from the last floorTicks ticks that had any.
@@ -129,7 +149,10 @@ type recentMin struct {
 
 func (m *recentMin) add(sample time.Duration) {
 	if !m.fresh {
-		m.ticks = append(slices.Delete(m.ticks, 0, len(m.ticks)/floorTicks), sample)
+		if len(m.ticks) == floorTicks {
+			m.ticks = slices.Delete(m.ticks, 0, 1)
+		}
+		m.ticks = append(m.ticks, sample)
 		m.fresh = true
 	}
 	last := &m.ticks[len(m.ticks)-1]
@@ -138,92 +161,3 @@ func (m *recentMin) add(sample time.Duration) {
 }
 
 func (m *recentMin) tick() { m.fresh = false }
-
-// observeLatency passes the batches that have completed to their windows.
-func (l *Loop) observeLatency() {
-	if s := l.Leadership(); s.Leader == 0 || s.Term != l.floor.term {
-		// The latency of a batch that waits for an election says nothing about the load.
-		l.batching.timedAt, l.readBatching.timedAt, l.floor.term = time.Time{}, time.Time{}, s.Term
-		l.indexBatching.timedAt = time.Time{}
-	}
-	latest, _ := l.core.OwnBatch()
-	l.batching.completed(latest.Seq-uint64(l.core.InflightBatches()), l.cfg.Now)
-	if l.readBatching.completed(l.queue.id-uint64(l.core.InflightReads()), l.cfg.Now) {
-		l.floor.network.add(l.readBatching.latencies[0])
-	}
-	confirmed := l.indexQueue.id - uint64(l.core.InflightIndexRequests())
-	if l.indexBatching.completed(confirmed, l.cfg.Now) {
-		l.floor.network.add(l.indexBatching.latencies[0])
-	}
-}
-
-// startProposal proposes the next local batch, if it is due. Proposals from other members that
-// group commit held back are passed to Raft just before it.
-func (l *Loop) startProposal() {
-	d, inflight := l.proposals.demand(), l.core.InflightBatches()
-	l.floor.probeWanted = l.floor.probeWanted || d.queued > 0 && inflight > 0
-	var now time.Time
-	start := d.queued > 0 && l.core.CanPropose()
-	if start {
-		now = l.cfg.Now()
-		start = l.batching.mayStart(now, l.floor.network.value+l.floor.sync.value, d, inflight)
-	} else {
-		l.batching.reset()
-	}
-	if len(l.forwarded) > 0 && l.batching.group.began.IsZero() {
-		l.events = append(l.events, core.Receive{Messages: l.forwarded})
-		l.forwarded = nil
-	}
-	if !start {
-		return
-	}
-	b, commands := l.proposals.take()
-	if b == nil {
-		return
-	}
-	latest, _ := l.core.OwnBatch()
-	l.events = append(l.events, core.Propose{Commands: commands})
-	l.proposals.proposed(b, latest.Seq+1)
-	l.batching.started(latest.Seq+1, now)
-	if d.queued > len(b.commands) {
-		l.Inbox.poke() // the window may have space for the next batch too
-	}
-}
-
-// startRead confirms the queued reads with a single ReadIndex request, if it is due.
-func (l *Loop) startRead() {
-	d, inflight := l.reads.demand(), l.core.InflightReads()
-	probe := d.queued == 0 && inflight == 0 && l.floor.probeWanted && !l.floor.probed
-	if d.queued == 0 || !l.core.CanRead() {
-		if l.readBatching.reset(); !probe {
-			return
-		}
-	}
-	if l.applier.Position().Config.IsQuorum(l.cfg.ID) {
-		d.expected = 0 // the only voter's reads cost no messages, so group commit saves nothing
-	}
-	now := l.cfg.Now()
-	if !probe && !l.readBatching.mayStart(now, l.floor.network.value, d, inflight) {
-		return
-	}
-	id := l.queue.request(l.reads.take())
-	l.events = append(l.events, core.Read{ID: id})
-	l.readBatching.started(id, now)
-	l.floor.probed = true
-}
-
-// startIndexRead is like startRead for the reads that wait only for their index.
-func (l *Loop) startIndexRead() {
-	d := l.indexReads.demand()
-	if d.queued == 0 || !l.core.CanRequestIndex() {
-		l.indexBatching.reset()
-		return
-	}
-	now := l.cfg.Now()
-	if !l.indexBatching.mayStart(now, l.floor.network.value, d, l.core.InflightIndexRequests()) {
-		return
-	}
-	id := l.indexQueue.request(l.indexReads.take())
-	l.events = append(l.events, core.RequestIndex{ID: id})
-	l.indexBatching.started(id, now)
-}

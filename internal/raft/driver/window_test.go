@@ -32,7 +32,7 @@ func TestWindow(t *testing.T) {
 		}
 		for after := time.Duration(0); after < 30*ms; after += 10 * time.Microsecond {
 			now := time.Unix(1, 0).Add(after)
-			if w.mayStart(now, c.floor, d, inflight) {
+			if w.admit(now, c.floor, d, inflight) {
 				started++
 			} else if c.want > 0 && !w.due.After(now) {
 				t.Fatalf("%s: nothing will wake the waiting batch", name)
@@ -70,7 +70,7 @@ func TestClosedWindowWaitsOnlyForGroupCommit(t *testing.T) {
 		w := window{latencies: [latencySamples]time.Duration{9 * ms, 9 * ms, 9 * ms}}
 		now := time.Unix(1, 0)
 		d := demand{queued: queued, expected: groupMinRequests, outstanding: groupMinRequests}
-		if got := w.mayStart(now, ms, d, 0); got != want || w.due.After(now) == got {
+		if got := w.admit(now, ms, d, 0); got != want || w.due.After(now) == got {
 			t.Errorf("%d queued: starts %t, due at %v", queued, got, w.due)
 		}
 	}

@@ -45,7 +45,7 @@ func (m *Member) BeginShutdown() {
 
 // publishWitness makes changes of the witness's status visible to other goroutines, and logs them.
 func (m *Member) publishWitness() {
-	now, configured := m.core.Witness()
+	after, configured := m.core.Witness()
 	before, wasConfigured := m.Witness()
 	if !configured {
 		if wasConfigured {
@@ -53,49 +53,59 @@ func (m *Member) publishWitness() {
 		}
 		return
 	}
-	if before.ID != now.ID {
-		before = WitnessStatus{}
+	if before.ID != after.ID {
+		before = WitnessStatus{} // the status of a replaced witness is no basis for a comparison
 	}
-	// Err need not be comparable. It changes only together with a counter.
-	a, b := now, before.WitnessStatus
-	if a.Err, b.Err = nil, nil; a == b {
+	if sameWitnessStatus(after, before.WitnessStatus) {
 		return
 	}
-	next := WitnessStatus{WitnessStatus: now, LastContact: before.LastContact}
-	if now.Responses != before.Responses {
+	next := WitnessStatus{WitnessStatus: after, LastContact: before.LastContact}
+	if after.Responses != before.Responses {
 		next.LastContact = m.cfg.Now()
 	}
 	m.witness.Store(&next)
-	if now.Record != before.Record && now.Record != m.cfg.WitnessRecord {
-		m.cfg.Witness.Save(now.Record)
+	// Config.WitnessRecord was saved by an earlier boot.
+	if after.Record != before.Record && after.Record != m.cfg.WitnessRecord {
+		m.cfg.Witness.Save(after.Record)
 	}
-	m.logWitness(before.WitnessStatus, now)
+	m.logWitness(before.WitnessStatus, after)
 }
 
-func (m *Member) logWitness(before, now core.WitnessStatus) {
-	log, id := m.cfg.Logger, now.ID.String()
+// sameWitnessStatus ignores Err, which need not be comparable. It changes only together with a
+// counter.
+func sameWitnessStatus(a, b core.WitnessStatus) bool {
+	a.Err = nil
+	b.Err = nil
+	return a == b
+}
+
+// logWitness logs changes of the witness's health, its engagement and a denied vote.
+func (m *Member) logWitness(before, after core.WitnessStatus) {
+	log := m.cfg.Logger
+	id := after.ID.String()
 	switch {
-	case now.Health == before.Health, now.Health == core.WitnessUnknown:
-	case now.Health == core.WitnessHealthy:
+	case after.Health == before.Health, after.Health == core.WitnessUnknown:
+		// There is no new health to log.
+	case after.Health == core.WitnessHealthy:
 		log.Info("witness is healthy", "witness", id)
-	case now.Health == core.WitnessUnreachable:
-		log.Warn("witness is unreachable", "witness", id, "error", now.Err)
-	case now.Health == core.WitnessUnwritable:
-		log.Warn("failed to write the witness record", "witness", id, "error", now.Err)
+	case after.Health == core.WitnessUnreachable:
+		log.Warn("witness is unreachable", "witness", id, "error", after.Err)
+	case after.Health == core.WitnessUnwritable:
+		log.Warn("failed to write the witness record", "witness", id, "error", after.Err)
 	default:
-		log.Error("witness is unusable", "witness", id, "error", now.Err)
+		log.Error("witness is unusable", "witness", id, "error", after.Err)
 	}
-	switch {
-	case now.Engaged && !before.Engaged:
+	if after.Engaged && !before.Engaged {
 		log.Warn("witness engaged in place of an unavailable member", "witness", id,
-			"by", now.Record.Member.String(), "term", now.Record.Term,
-			"single-copy", now.SingleCopy)
-	case before.Engaged && !now.Engaged:
+			"by", after.Record.Member.String(), "term", after.Record.Term,
+			"single-copy", after.SingleCopy)
+	}
+	if before.Engaged && !after.Engaged {
 		log.Info("witness released", "witness", id)
 	}
-	if now.Blocked && !before.Blocked {
+	if after.Blocked && !before.Blocked {
 		log.Warn("witness denied its vote because this member may have missed acknowledged "+
 			"writes; waiting for the member that has them", "witness", id,
-			"last-used-by", now.Record.Member.String(), "term", now.Record.Term)
+			"last-used-by", after.Record.Member.String(), "term", after.Record.Term)
 	}
 }

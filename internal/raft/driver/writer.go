@@ -13,11 +13,13 @@ import (
 // Writer is the state of a member's log writer. Its methods must be called from one goroutine.
 type Writer struct {
 	*Member
+	// These fields pass the result of Write to Written.
 	appends []core.Append
 	written core.LogWritten
 	remote  []*raftpb.Message // messages that were waiting for the appends
-	out     outbox
-	began   time.Time // when the write began
+	began   time.Time         // when the write began
+
+	out outbox // empty between calls
 }
 
 // NewWriter returns the Writer for m. Call it only once.
@@ -25,10 +27,13 @@ func (m *Member) NewWriter() *Writer { return &Writer{Member: m} }
 
 // Write makes all queued appends durable together. If it reports that there were any, the caller
 // must call Written next. An error is fatal to the member.
-func (w *Writer) Write() (any bool, err error) {
+func (w *Writer) Write() (wrote bool, err error) {
 	w.appends = w.Appends.take(w.appends)
-	if w.idle.Load() && w.idle.Swap(false) {
-		if err := w.writer.SaveCommit(); err != nil {
+	if w.commitSaveDue.Load() { // see Loop.tickIdle
+		// The flag is cleared first, so that a request during the save is not lost.
+		w.commitSaveDue.Store(false)
+		err = w.writer.SaveCommit()
+		if err != nil {
 			return false, err
 		}
 	}
@@ -43,9 +48,10 @@ func (w *Writer) Write() (any bool, err error) {
 // Written notifies the loop, sends the messages that were waiting for the appends, and then
 // truncates and preallocates the log. An error is fatal to the member.
 func (w *Writer) Written() error {
-	item := Item{event: w.written, written: len(w.appends)}
+	item := Item{event: w.written, appendCount: len(w.appends)}
+	// Only a write of entries shows what a batch of proposals costs; see latencyFloor.
 	if slices.ContainsFunc(w.appends, func(a core.Append) bool { return a.EntryBytes() > 0 }) {
-		item.synced = w.cfg.Now().Sub(w.began)
+		item.writeTime = w.cfg.Now().Sub(w.began)
 	}
 	w.Inbox.put(item)
 	// Wake the senders last: the Go scheduler runs the most recently woken goroutine first.
@@ -53,7 +59,8 @@ func (w *Writer) Written() error {
 		w.out.add(group.MemberID(msg.GetTo()), msg)
 	}
 	w.out.flush(w.cfg.Env)
-	w.written, w.remote = core.LogWritten{}, nil
+	w.written = core.LogWritten{}
+	w.remote = nil
 	if err := w.truncate(); err != nil {
 		return err
 	}
@@ -63,48 +70,3 @@ func (w *Writer) Written() error {
 // Idle must be called when no appends have arrived for a short time. An error is fatal to the
 // member.
 func (w *Writer) Idle() error { return w.writer.Idle() }
-
-// truncate discards the part of the log that the state machine, the followers and the archive no
-// longer need.
-func (w *Writer) truncate() error {
-	log, limits := w.cfg.Log, &w.cfg.Limits
-	size := log.SizeBytes()
-	if size <= limits.LogKeepBytes+limits.SegmentBytes { // only whole segments are freed
-		return nil
-	}
-	if w.repairs.active.Load() || w.isSuspended() { // a peer's state may be older than this one
-		return nil
-	}
-	first, err := log.FirstIndex()
-	if err != nil {
-		return err
-	}
-	last, err := log.LastIndex()
-	if err != nil {
-		return err
-	}
-	// Estimate the index at which to truncate by assuming that all entries have the same size.
-	cut := first + uint64(float64(last-first+1)*float64(size-limits.LogKeepBytes)/float64(size))
-	durable := uint64(w.cfg.StateMachine.DurableIndex())
-	applied := uint64(w.applier.Position().Index)
-	if size > limits.LogFlushBytes && durable < min(cut, applied) && !w.flushing.inProgress() {
-		w.Flush()
-	}
-	// Keep the entries that Raft does not know to be applied, because Raft scans them before
-	// campaigning. During a long apply, the durable index can be ahead of Raft's applied index.
-	cut = min(cut, durable+1, uint64(w.Leadership().Applied)+1)
-	if wanted := w.keepFrom.Load(); wanted != 0 && size <= limits.LogFlushBytes {
-		cut = min(cut, wanted)
-	}
-	wanted, snapshotBytes := w.sends.wanted()
-	if wanted != 0 && size <= max(limits.LogCatchUpBytes, snapshotBytes) {
-		cut = min(cut, uint64(wanted))
-	}
-	if wanted := w.unarchived.Load(); wanted != 0 && size <= limits.LogArchiveBytes {
-		cut = min(cut, wanted)
-	}
-	if cut <= first {
-		return nil
-	}
-	return log.TruncateBelow(group.Index(cut))
-}

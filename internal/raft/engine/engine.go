@@ -29,6 +29,8 @@ type Common interface {
 	LeaderChanged() (group.MemberID, <-chan struct{})
 	TransferLeadership(ctx context.Context, to group.MemberID) error
 	Flush(ctx context.Context) error
+	Replayed() <-chan struct{}
+	VisitUnconfirmed(visit func(*raftpb.Entry)) error
 	Ready() <-chan struct{}
 	Done() <-chan struct{}
 	Err() error

@@ -31,7 +31,7 @@ func of(committed group.Index, epochs ...[4]uint64) History {
 
 type e = [4]uint64
 
-func TestR60Comparison(t *testing.T) {
+func TestComparisonOfHistories(t *testing.T) {
 	for name, c := range map[string]struct {
 		a, b               History
 		conflict, contains bool // contains: a has b's committed entries

@@ -32,7 +32,14 @@ func Recover(log Log, applied group.Index, saved *History) (History, error) {
 		return h, fmt.Errorf("failed to read the terms of the Raft log: %w", err)
 	}
 	h.Committed, h.Boot = min(applied, h.Last().Index), log.Boot()
-	return h.merge(saved, log.Boot()-1, group.Index(log.HardState().GetCommit())), nil
+	hard := log.HardState()
+	stored := group.Index(hard.GetCommit())
+	// An entry of the current term is from that term's leader, so no torn write was about to
+	// replace it. This keeps the commit index after a boot that ended before it saved a History.
+	if e, found := h.find(group.Term(hard.GetTerm())); found && e.First <= stored {
+		h.Committed = max(h.Committed, min(stored, e.Last))
+	}
+	return h.merge(saved, log.Boot()-1, stored), nil
 }
 
 // ReadStopped is like Read, but adds what the log has received since, as far as it is readable. The

@@ -151,7 +151,7 @@ func TestNothingIsLearnedFromAnotherBranch(t *testing.T) {
 	wantHistory(t, tt, of(5, e{2, 2, 5, 7}, e{4, 12, 15, 0}))
 }
 
-func TestR61ForkedCandidateGetsNoVote(t *testing.T) {
+func TestForkedCandidateGetsNoVote(t *testing.T) {
 	oldest, newest := of(3, e{2, 2, 3, 7}), of(9, e{2, 2, 9, 7})
 	forked := of(5, e{2, 2, 5, 7}, e{3, 6, 6, 8})
 	for name, c := range map[string]struct {

@@ -26,6 +26,8 @@ const (
 
 // Checker checks changes on behalf of one member. Its functions must be safe for concurrent use.
 type Checker struct {
+	// Name, if set, names a member in errors.
+	Name func(group.MemberID) string
 	// Ping makes a round trip to a voter, which may be this member or a witness.
 	Ping func(context.Context, group.MemberID) error
 	// Progress, if set, returns the leader's view of the members, or nil if this member has no
@@ -87,8 +89,16 @@ func (c Checker) Check(
 		}
 	}
 	_, silent := e.partition(voters)
+	var names []string
+	for _, id := range silent {
+		if c.Name == nil {
+			names = append(names, id.String())
+		} else {
+			names = append(names, c.Name(id))
+		}
+	}
 	return fmt.Errorf("%w: the cluster would lose its quorum, because the voters %v do not "+
-		"respond: start or remove them first", ErrUnhealthy, silent)
+		"respond: start or remove them first", ErrUnhealthy, names)
 }
 
 // Size returns the number of votes that form a quorum of n voters, including a witness.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/diskspace"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -22,36 +22,39 @@ type Dir struct {
 // Ready returns an error if the disk has no space for a test.
 func (d Dir) Ready(ctx context.Context) error {
 	_ = d.FS.RemoveAll(d.Path) // left by a crash; Use reports a failure
-	return d.checkSpace(ctx)
+	_, err := d.checkSpace(ctx)
+	return err
 }
 
 // Use calls test with a file system for the directory, and removes the directory afterward. A disk
 // failure cancels the context of test, and is returned.
 func (d Dir) Use(ctx context.Context, test func(context.Context, *FS) error) error {
-	if err := cmp.Or(d.FS.RemoveAll(d.Path), d.checkSpace(ctx)); err != nil {
+	if err := d.FS.RemoveAll(d.Path); err != nil {
+		return err
+	}
+	estimateBytes, err := d.checkSpace(ctx)
+	if err != nil {
 		return err
 	}
 	ctx, failed := context.WithCancelCause(ctx)
 	defer failed(nil)
-	err := test(ctx, &FS{FS: d.FS, dir: d.Path, failed: failed, overflow: vfs.NewMem()})
+	err = test(ctx, &FS{
+		FS: d.FS, dir: d.Path, failed: failed, overflow: vfs.NewMem(), estimateBytes: estimateBytes,
+	})
 	// After a cancellation, any other error is a consequence.
 	return errors.Join(cmp.Or(context.Cause(ctx), err), d.FS.RemoveAll(d.Path))
 }
 
-// checkSpace checks that there is disk space for the base snapshot plus twice the log, whose
-// changes are written once and then rewritten by compaction.
-func (d Dir) checkSpace(ctx context.Context) error {
-	usage, err := durable.DiskUsage(d.FS, d.FS.PathDir(d.Path))
-	if err != nil {
-		return nil //nolint:nilerr // FS detects a full disk
-	}
+// checkSpace estimates the disk space of the test, and checks it. That is the base snapshot plus
+// twice the log, whose changes are written once and then rewritten by compaction.
+func (d Dir) checkSpace(ctx context.Context) (estimateBytes int64, err error) {
 	var base, log int64
 	if c, err := archive.Load(ctx, d.Archive); err == nil {
 		base, log, _ = c.SizeOf(archive.Point{}) // the restore reports both errors
 	}
-	if need := uint64(base + base/8 + 2*log + reserveBytes); usage.AvailBytes < need {
-		return fmt.Errorf("%w: %d bytes are required, but %s has only %d: free up disk space",
-			errNoSpace, need, d.Path, usage.AvailBytes)
+	estimateBytes = base + 2*log
+	if err := diskspace.Check(d.FS, d.FS.PathDir(d.Path), estimateBytes, 0); err != nil {
+		return 0, fmt.Errorf("failed to start a restore test: %w: free up disk space", err)
 	}
-	return nil
+	return estimateBytes, nil
 }

@@ -8,17 +8,11 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/diskspace"
 )
 
-const (
-	// reserveBytes is the disk space that a restore test must leave free for the member.
-	reserveBytes = 256 << 20
-	// spaceCheckBytes is the number of bytes written between checks of free space.
-	spaceCheckBytes = 16 << 20
-)
-
-var errNoSpace = errors.New("not enough disk space for a restore test")
+// spaceCheckBytes is the number of bytes written between checks of free space.
+const spaceCheckBytes = 1 << 20
 
 // FS is the file system of a restore test. Pebble terminates the process on a write error,
 // which is unacceptable for a test. After the first failure, FS therefore aborts the test and
@@ -32,6 +26,9 @@ type FS struct {
 	overflow *vfs.MemFS
 	// left is the number of bytes until the next check of free space.
 	left atomic.Int64
+	// The larger of these is the size of the job. An application's engine bypasses writtenBytes.
+	estimateBytes int64
+	writtenBytes  atomic.Int64
 }
 
 var _ vfs.FS = (*FS)(nil)
@@ -134,6 +131,7 @@ func (s *FS) MkdirAll(dir string, perm fs.FileMode) error {
 
 // checkSpace calls CheckReserve once for every spaceCheckBytes that are written.
 func (s *FS) checkSpace(bytes int) {
+	s.writtenBytes.Add(int64(bytes))
 	if s.left.Add(-int64(bytes)) > 0 {
 		return
 	}
@@ -141,11 +139,11 @@ func (s *FS) checkSpace(bytes int) {
 	s.CheckReserve()
 }
 
-// CheckReserve fails the test if free disk space has dropped below the member's reserve.
+// CheckReserve fails the test if it has reached the disk space that is reserved for the member.
 func (s *FS) CheckReserve() {
-	if usage, err := durable.DiskUsage(s, s.dir); err == nil && usage.AvailBytes < reserveBytes {
-		s.Fail(fmt.Errorf("%w: %d bytes are free, and %d are reserved for the member", errNoSpace,
-			usage.AvailBytes, reserveBytes))
+	writtenBytes := max(s.estimateBytes, s.writtenBytes.Load())
+	if err := diskspace.Check(s.FS, s.dir, 0, writtenBytes); err != nil {
+		s.Fail(err)
 	}
 }
 

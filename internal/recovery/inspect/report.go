@@ -292,7 +292,7 @@ func stateReportOf(in *store.Inspection) *StateReport {
 		Rehearsal: in.Rehearsal, Catalog: in.Catalog, Members: MembersOf(in.Members),
 	}
 	if in.Version != (store.Version{}) {
-		s.Version = in.Version.String()
+		s.Version = in.Version.Release().String()
 	}
 	for _, a := range in.Alarms {
 		s.Alarms = append(s.Alarms, fmt.Sprintf("%s of member %s", a.Alarm,

@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
 
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/storage/hostbackup"
@@ -17,10 +20,19 @@ import (
 // keptSuffix follows the name of a file that was kept. The ID of its cluster comes next.
 const keptSuffix = ".kept-"
 
+// maxKeptFiles limits the files that are kept for one path. A job that saves several clusters to
+// one file in turn would otherwise fill its volume.
+const maxKeptFiles = 3
+
+// keptName matches the rest of the name of a kept file; see reserveName.
+var keptName = regexp.MustCompile(`^[0-9a-f]+(-[0-9]+)?$`)
+
 // Kept describes an existing file that a save has renamed instead of replacing it.
 type Kept struct {
 	File   string `json:"file"`
 	Reason string `json:"reason"`
+	// Deleted is the file that was kept earlier and has made room for File, if any.
+	Deleted string `json:"deleted,omitempty"`
 }
 
 // position is the state of a cluster in a snapshot file.
@@ -30,6 +42,10 @@ type position struct {
 	// revision is 0 in the files of package host.
 	revision int64
 	index    uint64
+}
+
+func (p position) compare(other position) int {
+	return cmp.Or(cmp.Compare(p.revision, other.revision), cmp.Compare(p.index, other.index))
 }
 
 // fate is what becomes of an existing file. All but replaced keep it, and give the reason.
@@ -52,7 +68,7 @@ func decideFate(old position, err error, next position) fate {
 		return keptUnreadable
 	case old.cluster != 0 && next.cluster != 0 && old.cluster != next.cluster:
 		return keptOtherCluster
-	case cmp.Or(cmp.Compare(old.revision, next.revision), cmp.Compare(old.index, next.index)) > 0:
+	case old.compare(next) > 0:
 		// A cluster that has bootstrapped again with the same flags has the same ID.
 		return keptNewer
 	}
@@ -93,10 +109,41 @@ func keepExisting(path, next string) (*Kept, error) {
 	return &Kept{File: name, Reason: string(fate)}, nil
 }
 
+// limitKept deletes one of the files that were kept for path before newest, if there are too many.
+// It returns that file, or "" if there is none or it cannot be deleted.
+//
+// The file with the fewest writes goes. The oldest would be the wrong one: if a cluster loses its
+// data again and again, that is the only backup from before the first loss.
+func limitKept(path, newest string) (deleted string) {
+	dir, base := filepath.Split(path)
+	entries, _ := os.ReadDir(cmp.Or(dir, ".")) // a directory may be writable but not readable
+	var earlier []string
+	for _, e := range entries {
+		rest, found := strings.CutPrefix(e.Name(), base+keptSuffix)
+		if found && keptName.MatchString(rest) && e.Type().IsRegular() && dir+e.Name() != newest {
+			earlier = append(earlier, dir+e.Name())
+		}
+	}
+	if len(earlier) < maxKeptFiles {
+		return ""
+	}
+	var lowest position
+	for _, file := range earlier {
+		p, err := readPosition(file) // an unreadable file may be the only backup
+		if err == nil && (deleted == "" || p.compare(lowest) < 0) {
+			deleted, lowest = file, p
+		}
+	}
+	if deleted == "" || os.Remove(deleted) != nil {
+		return ""
+	}
+	return deleted
+}
+
 // reserveName creates an empty file with the first unused name of base, base-2, base-3 and so on.
 // Creating it keeps a concurrent save from choosing the same name.
 //
-// A file that was kept earlier is never replaced. The same ID and a higher revision do not prove
+// A file that was kept earlier is not replaced. The same ID and a higher revision do not prove
 // that a snapshot has its writes, because the cluster may have bootstrapped again in between.
 func reserveName(base string) (string, error) {
 	name := base

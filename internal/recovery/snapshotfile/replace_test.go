@@ -38,7 +38,8 @@ func TestDecisionOnAnExistingFile(t *testing.T) {
 	}
 }
 
-// TestSaveKeepsLaterWrites saves a cluster that bootstraps again three times, with the same ID.
+// TestSaveKeepsLaterWrites saves a cluster that bootstraps again and again, with the same ID.
+// The backup from before the first loss must outlast the limit on kept files.
 func TestSaveKeepsLaterWrites(t *testing.T) {
 	dir := t.TempDir()
 	for _, step := range []struct {
@@ -47,6 +48,7 @@ func TestSaveKeepsLaterWrites(t *testing.T) {
 	}{
 		{2000, ""}, {3000, ""}, {0, "FILE.kept-0"}, {0, ""},
 		{50, ""}, {1, "FILE.kept-0-2"}, {60, ""}, {2, "FILE.kept-0-3"},
+		{40, ""}, {1, "FILE.kept-0-4"}, {30, ""}, {2, "FILE.kept-0-2"},
 	} {
 		saved, err := Save(streamOf(testSnapshot(t, step.keys), io.EOF),
 			filepath.Join(dir, "FILE"), func(string, ...any) {})
@@ -71,7 +73,7 @@ func TestSaveKeepsLaterWrites(t *testing.T) {
 		revisions[filepath.Base(file)] = p.revision
 	}
 	want := map[string]int64{
-		"FILE": 3, "FILE.kept-0": 3001, "FILE.kept-0-2": 51, "FILE.kept-0-3": 61,
+		"FILE": 3, "FILE.kept-0": 3001, "FILE.kept-0-2": 31, "FILE.kept-0-3": 61,
 	}
 	if !maps.Equal(revisions, want) {
 		t.Errorf("the revisions are %v, want %v", revisions, want)

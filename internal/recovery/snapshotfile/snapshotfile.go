@@ -87,7 +87,13 @@ func replace(path string, write func(*os.File) error) (kept *Kept, _ error) {
 	if err != nil {
 		return nil, errors.Join(err, os.Remove(part))
 	}
-	return kept, durable.SyncDir(vfs.Default, filepath.Dir(path))
+	if err := durable.SyncDir(vfs.Default, filepath.Dir(path)); err != nil {
+		return kept, err
+	}
+	if kept != nil {
+		kept.Deleted = limitKept(path, kept.File)
+	}
+	return kept, nil
 }
 
 // checkReplaced rejects paths that must not be replaced by a file, such as /dev/stdout. That path

@@ -2,6 +2,7 @@ package access
 
 import (
 	"context"
+	"errors"
 
 	"google.golang.org/protobuf/proto"
 
@@ -39,19 +40,23 @@ func (a *Authorizer) AllowCaller(
 	ctx context.Context, c auth.Caller, check func(*auth.State, auth.Identity) error,
 ) (Access, error) {
 	who, table, err := a.identifyBlocking(ctx, c)
-	if !table.Enabled() {
+	if !table.Enabled() && !errors.Is(err, ErrUnconfirmed) {
 		return Access{authorizer: a}, nil
 	}
 	if err == nil {
 		err = check(table, who)
+		a.logUnknownUser(c, who, err)
 	}
 	return Access{a, who.Revision}, err
 }
 
-// AllowNow is like AllowCaller, but returns ErrSlow instead of blocking.
+// AllowNow is like AllowCaller, but returns ErrWouldBlock instead of blocking.
 func (a *Authorizer) AllowNow(
 	c auth.Caller, check func(*auth.State, auth.Identity) error,
 ) (Access, error) {
+	if a.Unconfirmed() {
+		return Access{authorizer: a}, ErrWouldBlock
+	}
 	table := a.store.Auth()
 	if !table.Enabled() {
 		return Access{authorizer: a}, nil
@@ -59,6 +64,7 @@ func (a *Authorizer) AllowNow(
 	who, err := a.identify(c, table)
 	if err == nil {
 		err = check(table, who)
+		a.logUnknownUser(c, who, err)
 	}
 	return Access{a, who.Revision}, err
 }
@@ -80,6 +86,20 @@ func (a *Authorizer) MayRenew(lease int64) func(*auth.State, auth.Identity) erro
 // RequireUser accepts any authenticated user.
 func (a *Authorizer) RequireUser(ctx context.Context) error {
 	_, err := a.Allow(ctx, (*auth.State).RequireUser)
+	return err
+}
+
+// RequireProbe accepts any authenticated user, and a trusted client certificate whose common name
+// is not a user. Installers check members with such a certificate, as kubeadm does.
+func (a *Authorizer) RequireProbe(ctx context.Context) error {
+	c := auth.CallerFrom(ctx)
+	byCertificate := !c.HasToken && !c.HasPassword
+	_, err := a.Allow(ctx, func(table *auth.State, who auth.Identity) error {
+		if byCertificate && who.User != "" {
+			return nil
+		}
+		return table.RequireUser(who)
+	})
 	return err
 }
 

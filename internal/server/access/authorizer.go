@@ -15,9 +15,9 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// ErrSlow indicates that authentication would block: it needs a password comparison, a signature
-// check, or this member to catch up.
-var ErrSlow = errors.New("request must take the slow path")
+// ErrWouldBlock is returned by the calls that must not block, if authentication needs a password
+// comparison, a signature check, or this member to catch up.
+var ErrWouldBlock = errors.New("authentication would block")
 
 // Store is the part of store.Store that an Authorizer uses.
 type Store interface {
@@ -49,6 +49,12 @@ type Config struct {
 	Store Store
 	// CatchUp waits until this member has applied every write acknowledged before the call.
 	CatchUp func(ctx context.Context) error
+	// Expired, if not nil, reports whether a token that this member replayed at its start is known
+	// to have expired. It may block.
+	Expired func(ctx context.Context, token string) bool
+	// Unconfirmed, if not nil, reports whether Store may lack a change of users or permissions that
+	// this member applied before a crash. It must be cheap, and false after CatchUp.
+	Unconfirmed func() bool
 	// Unguarded, if not nil, reports whether a write requires no permission. It is called only for
 	// a write that would be denied, after CatchUp.
 	Unguarded func(req proto.Message) bool
@@ -75,11 +81,15 @@ type Authorizer struct {
 	commonNames bool
 	store       Store
 	catchUp     func(ctx context.Context) error
+	unconfirmed func() bool
+	expired     func(ctx context.Context, token string) bool
 	unguarded   func(req proto.Message) bool
 	logger      *slog.Logger
 	denied      func(context.Context, error)
 	loggedIn    func(ctx context.Context, operation, user string, err error)
-	failures    failureLimiter
+
+	failures     failureLimiter
+	unknownUsers unknownUsers
 }
 
 // New returns an Authorizer. It fails if the token options are invalid.
@@ -92,7 +102,8 @@ func New(c Config) (*Authorizer, error) {
 		passwords:   auth.NewPasswords(c.BcryptCost, c.AdmitPassword),
 		simple:      auth.NewSimpleTokens(c.AuthTokenTTL, time.Now),
 		commonNames: c.ClientCertAuth, store: c.Store, catchUp: c.CatchUp, logger: c.Logger,
-		denied: c.Denied, loggedIn: c.LoggedIn, unguarded: c.Unguarded,
+		denied: c.Denied, loggedIn: c.LoggedIn, unguarded: c.Unguarded, unconfirmed: c.Unconfirmed,
+		expired: c.Expired,
 	}
 	a.observer = &observer{authorizer: a, changed: c.Changed}
 	if opts.JWT {
@@ -117,8 +128,14 @@ func (a *Authorizer) ExpireReplayedTokens(stored uint64, grace time.Duration) {
 	a.simple.Expire(stored, grace)
 }
 
+// IsTokenValid reports whether a simple token is valid on this member, or is newer than its state.
+func (a *Authorizer) IsTokenValid(token string) bool {
+	_, err := a.identify(auth.Caller{Token: token, HasToken: true}, a.store.Auth())
+	return !errors.Is(err, auth.ErrInvalidToken)
+}
+
 // identify authenticates a caller without blocking. A caller without credentials gets the empty
-// identity. It returns ErrSlow if identifyBlocking is needed.
+// identity. It returns ErrWouldBlock if identifyBlocking is needed.
 func (a *Authorizer) identify(c auth.Caller, table *auth.State) (auth.Identity, error) {
 	switch {
 	case c.IsInternal():
@@ -129,7 +146,7 @@ func (a *Authorizer) identify(c auth.Caller, table *auth.State) (auth.Identity, 
 		if who, ok := a.jwt.Known(c.Token); ok {
 			return who, nil
 		}
-		return auth.Identity{}, ErrSlow
+		return auth.Identity{}, ErrWouldBlock
 	case c.HasToken:
 		if user, ok := a.simple.User(c.Token); ok {
 			return auth.Identity{User: user, Revision: table.Revision()}, nil
@@ -138,7 +155,7 @@ func (a *Authorizer) identify(c auth.Caller, table *auth.State) (auth.Identity, 
 		if ok && index >= uint64(a.store.Position().Index) {
 			// The issuing member may be ahead of this one (a token from etcd holds the index before
 			// its entry). Catch up before deciding whether the token is valid.
-			return auth.Identity{}, ErrSlow
+			return auth.Identity{}, ErrWouldBlock
 		}
 		return auth.Identity{}, auth.ErrInvalidToken
 	case c.HasPassword:
@@ -146,7 +163,7 @@ func (a *Authorizer) identify(c auth.Caller, table *auth.State) (auth.Identity, 
 		if err == nil && a.passwords.Known(c.User, hash, c.Password) {
 			return auth.Identity{User: c.User, Revision: table.Revision()}, nil
 		}
-		return auth.Identity{}, ErrSlow
+		return auth.Identity{}, ErrWouldBlock
 	case c.CommonName != "" && a.commonNames:
 		return auth.Identity{User: c.CommonName, Revision: table.Revision()}, nil
 	}
@@ -178,10 +195,13 @@ func (a *Authorizer) UserOf(c auth.Caller) string {
 func (a *Authorizer) identifyBlocking(
 	ctx context.Context, c auth.Caller,
 ) (auth.Identity, *auth.State, error) {
+	if err := a.awaitConfirmed(ctx, c); err != nil {
+		return auth.Identity{}, a.store.Auth(), err
+	}
 	table := a.store.Auth()
 	who, err := a.identify(c, table)
 	switch {
-	case !errors.Is(err, ErrSlow):
+	case !errors.Is(err, ErrWouldBlock):
 	case c.HasToken && a.isJWT(c.Token):
 		who, err = a.jwt.Identify(c.Token)
 	case c.HasToken:
@@ -189,7 +209,8 @@ func (a *Authorizer) identifyBlocking(
 			break
 		}
 		table = a.store.Auth()
-		if who, err = a.identify(c, table); errors.Is(err, ErrSlow) {
+		who, err = a.identify(c, table)
+		if errors.Is(err, ErrWouldBlock) {
 			err = auth.ErrInvalidToken
 		}
 	default:

@@ -70,3 +70,45 @@ func (a *Authorizer) logFailure(c auth.Client, user string) {
 	}
 	a.logger.Warn("invalid authentication was requested", fields...)
 }
+
+// The log names each unknown user once in unknownUserInterval, because a probe is denied every few
+// seconds. It names at most maxUnknownUsers in that time.
+const (
+	unknownUserInterval = 10 * time.Minute
+	maxUnknownUsers     = 100
+)
+
+// unknownUsers holds the names that were logged in the current interval.
+type unknownUsers struct {
+	mu     sync.Mutex
+	since  time.Time
+	logged map[string]bool
+}
+
+// shouldLog reports whether name is due to be logged, and records it.
+func (u *unknownUsers) shouldLog(name string, now time.Time) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if now.Sub(u.since) >= unknownUserInterval {
+		u.since, u.logged = now, make(map[string]bool)
+	}
+	if u.logged[name] || len(u.logged) == maxUnknownUsers {
+		return false
+	}
+	u.logged[name] = true
+	return true
+}
+
+// logUnknownUser logs, with etcd's message, that err denies a caller whose verified certificate or
+// token names no user. The client's error cannot have the name, because clients compare its text.
+func (a *Authorizer) logUnknownUser(c auth.Caller, who auth.Identity, err error) {
+	denied := errors.Is(err, auth.ErrPermissionDenied) || errors.Is(err, auth.ErrUserNotFound)
+	if !denied || who.User == "" || a.ExistingUser(who.User) != "" {
+		return
+	}
+	if a.unknownUsers.shouldLog(who.User, time.Now()) {
+		a.logger.Warn("cannot find a user for permission check", "user-name", who.User,
+			"remote", c.Client.Address(), "hint", "unless the client is a health probe, add a "+
+				"user with this name, or issue a certificate whose common name is a user")
+	}
+}

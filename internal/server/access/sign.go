@@ -27,6 +27,7 @@ func (a *Authorizer) Sign(
 			}
 		}
 		if caughtUp || !MayBeStale(err) {
+			a.logUnknownUser(c, who, err)
 			return by, err
 		}
 		if err := a.catchUp(ctx); err != nil {
@@ -45,8 +46,8 @@ func signUnguarded(who auth.Identity, table *auth.State, req proto.Message) *pb.
 	return &pb.RequestHeader{Username: auth.Root, AuthRevision: table.Revision()}
 }
 
-// SignNow is like Sign, but does not block. If it returns ErrSlow or an error for which MayBeStale
-// is true, the caller must use Sign.
+// SignNow is like Sign, but does not block. If it returns ErrWouldBlock or an error for which
+// MayBeStale is true, the caller must use Sign.
 func (a *Authorizer) SignNow(c auth.Caller, req proto.Message) (*pb.RequestHeader, error) {
 	table := a.store.Auth()
 	if !table.Enabled() {

@@ -38,10 +38,16 @@ func (a *Authorizer) NewStreamAccess(ctx context.Context) *StreamAccess {
 // Allow is like Authorizer.Allow, for each new request on the stream. The credentials must still be
 // valid.
 func (s *StreamAccess) Allow(check func(*auth.State, auth.Identity) error) error {
-	if !s.authorizer.store.Auth().Enabled() {
+	if !s.authorizer.Unconfirmed() && !s.authorizer.store.Auth().Enabled() {
 		return nil
 	}
 	c := auth.CallerFrom(s.ctx)
+	// A stream would outlast the grace period of a replayed token, whose age this member cannot
+	// know.
+	a := s.authorizer
+	if a.expired != nil && a.simple.IsReplayed(c.Token) && a.expired(s.ctx, c.Token) {
+		return auth.ErrInvalidToken
+	}
 	_, err := s.authorizer.AllowCaller(s.ctx, c, func(table *auth.State, who auth.Identity) error {
 		if err := check(table, who); err != nil {
 			return err

@@ -43,6 +43,8 @@ const (
 // member's capacity, so that a request holds no capacity while it waits for a limit of its own.
 var checks = []check{
 	{admit: (*Cluster).admitAudit},
+	// This check rejects nothing. It sets the class and the cost that the later ones use.
+	{admit: (*Cluster).sizeRange, wait: (*Cluster).sizeRangeOnDisk},
 	{admit: (*Cluster).admitLease, releaseLocked: (*Cluster).releaseLeaseLocked},
 	{
 		admit: (*Cluster).admitRate, wait: (*Cluster).awaitRate,
@@ -151,7 +153,6 @@ func (c *Cluster) Admit(t *Ticket) error {
 	t.cluster, t.at, t.cost = c, time.Now(), t.Size.Cost
 	if client := t.Caller.Client; client.API != auth.NoAPI {
 		t.principal = principalOf(c.id, t.User, client)
-		c.sizeRange(t)
 		c.joinFlow(t)
 	}
 	return t.advance()

@@ -46,6 +46,7 @@ type Controller struct {
 	connections, streams, watchers *Pool
 	unnamedConns                   atomic.Uint64 // numbers the connections that have no port
 	passwordClusters               atomic.Int64  // counts the clusters that are checking passwords
+	leasingMembers                 atomic.Int64  // see Cluster.LeasedKeyMemory
 	lastResort                     lastResort
 	filesWarning                   warning
 
@@ -94,6 +95,8 @@ type Store interface {
 	SampleHistory(n int) (keys []string, bytesEach int64, err error)
 	SizeBytes() int64
 	SmallRangeBytes(key, end []byte, maxBytes int64) (size int64, ok bool)
+	SmallRangeBytesOnDisk(key, end []byte, maxBytes int64) (size int64, ok bool)
+	UsesDiskIndex() bool
 	ValueCacheMisses() uint64
 }
 
@@ -133,6 +136,7 @@ type Cluster struct {
 
 	caches                        caches       // belongs to runSampler
 	componentBytes                atomic.Int64 // see runMeter
+	othersLeasedBytes             atomic.Int64 // see LeasedKeyMemory
 	spared                        atomic.Bool  // from memory pressure; see spareSmallClusters
 	delayedWrites, rejectedWrites atomic.Uint64
 	history                       history

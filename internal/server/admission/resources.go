@@ -29,6 +29,39 @@ type Shares interface {
 	TryReserve(costBytes int64) bool
 	Reserve(ctx context.Context, req proto.Message, costBytes int64) error
 	Release(costBytes int64)
+	LeasedKeyBytes() int64
+}
+
+// LeasedKeyMemory returns the memory that the Kubernetes objects with a lease may take, or 0 if
+// there is no budget. Their keys stay in memory even if the index moves to disk. With the index's
+// quarter and the buffers, a third of the usable memory ends just below the Throttling stage.
+//
+// As with the index, each member may use what the others leave, and at least an equal part.
+func (c *Cluster) LeasedKeyMemory() int64 {
+	total := c.Limits().UsableBytes / 3
+	return max(total-c.othersLeasedBytes.Load(), total/max(c.leasingMembers.Load(), 1))
+}
+
+// sampleLeasedKeysLocked measures the inputs of LeasedKeyMemory.
+func (c *Controller) sampleLeasedKeysLocked() {
+	var total, members int64
+	for m := range c.members {
+		if bytes := m.leasedKeyBytes(); bytes > 0 {
+			total += bytes
+			members++
+		}
+	}
+	c.leasingMembers.Store(members)
+	for m := range c.members {
+		m.othersLeasedBytes.Store(max(total-m.leasedKeyBytes(), 0))
+	}
+}
+
+func (c *Cluster) leasedKeyBytes() int64 {
+	if c.member.Shares == nil {
+		return 0
+	}
+	return c.member.Shares.LeasedKeyBytes()
 }
 
 // resources holds the writes in flight of the Kubernetes resources. Cluster.mu guards it.

@@ -11,13 +11,15 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/sizing"
 )
 
 // fakeShares takes each key for a resource. It has no space for the key "full".
-type fakeShares struct{ reserved int64 }
+type fakeShares struct{ reserved, leased int64 }
 
 func (*fakeShares) ResourceOf(req proto.Message) string { return string(req.(*pb.PutRequest).Key) }
 func (*fakeShares) TryReserve(int64) bool               { return false }
+func (s *fakeShares) LeasedKeyBytes() int64             { return s.leased }
 func (s *fakeShares) Release(costBytes int64)           { s.reserved -= costBytes }
 
 func (s *fakeShares) Reserve(_ context.Context, req proto.Message, costBytes int64) error {
@@ -66,6 +68,22 @@ func TestResourceDoesNotKeepTheKeyInMemory(t *testing.T) {
 	for prefix := range r.byPrefix {
 		if unsafe.StringData(prefix) == unsafe.StringData(key) {
 			t.Error("the prefix refers to the memory of the key")
+		}
+	}
+}
+
+func TestMembersDivideTheMemoryForLeasedKeys(t *testing.T) {
+	c := New(Config{Limits: sizing.Limits{TotalBytes: 1000, UsableBytes: 900}})
+	var members []*Cluster
+	for id, leased := range []int64{250, 10, 0} {
+		m := c.NewCluster(uint64(id), Member{Shares: &fakeShares{leased: leased}})
+		c.members[m] = struct{}{}
+		members = append(members, m)
+	}
+	c.sampleLeasedKeysLocked()
+	for i, want := range []int64{290, 150, 150} {
+		if got := members[i].LeasedKeyMemory(); got != want {
+			t.Errorf("member %d may use %d bytes, want %d", i, got, want)
 		}
 	}
 }

@@ -52,6 +52,7 @@ func (c *Controller) sample() {
 		c.logPressure(before, c.update(used), used)
 		c.lendFreeMemory(used)
 		c.resizeIndexesLocked()
+		c.sampleLeasedKeysLocked()
 	}
 	c.resizeCachesLocked()
 	now := time.Now()

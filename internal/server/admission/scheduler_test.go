@@ -484,3 +484,42 @@ func TestCertificateIdentifiesTheClient(t *testing.T) {
 		t.Error("the address takes precedence over the certificate")
 	}
 }
+
+// diskIndexStore has a disk index, in which only the keys with the prefix "small" are few.
+type diskIndexStore struct {
+	Store
+	reads int
+}
+
+func (*diskIndexStore) UsesDiskIndex() bool { return true }
+
+func (s *diskIndexStore) SmallRangeBytesOnDisk(key, _ []byte, _ int64) (int64, bool) {
+	s.reads++
+	return 100, string(key) == "small/"
+}
+
+func TestSmallRangeOnDiskDoesNotWaitForItsOwnLists(t *testing.T) {
+	inBubble(t, Fairness{}, func(t *testing.T, c *Cluster) {
+		s := &diskIndexStore{Store: c.member.Store()}
+		c.member.Store = func() Store { return s }
+		contend(c)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		list := func(prefix string) int {
+			r := &pb.RangeRequest{Key: []byte(prefix + "/"), RangeEnd: []byte(prefix + "0")}
+			before := s.reads
+			all := send(c, hostA, Request{Kind: Read, Scan: true, Message: r}, 10)
+			if s.reads != before {
+				t.Error("Admit has read the disk index")
+			}
+			for _, ticket := range all {
+				go func() { _ = ticket.Wait(ctx) }()
+				synctest.Wait()
+			}
+			return all.queued()
+		}
+		if large, small := list("large"), list("small"); large == 0 || small != 0 {
+			t.Errorf("%d large and %d small lists wait", large, small)
+		}
+	})
+}

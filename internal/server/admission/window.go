@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"context"
 	"math"
 	"time"
 
@@ -53,15 +54,36 @@ func (t *Ticket) class() class {
 }
 
 // sizeRange treats a read of a small range as a get, so that it does not wait for its own client's
-// large lists.
-func (c *Cluster) sizeRange(t *Ticket) {
+// large lists. The class matters only while CPU time is short.
+func (c *Cluster) sizeRange(t *Ticket) error {
 	r, ok := t.Message.(*pb.RangeRequest)
-	if !ok || !t.Scan || r.Revision > 0 || c.allowance.Load() == 0 {
-		return
+	if !ok || t.flow == nil || !t.Scan || r.Revision > 0 || c.allowance.Load() == 0 {
+		return nil
 	}
-	if size, ok := c.member.Store().SmallRangeBytes(r.Key, r.RangeEnd, budget.SmallBytes); ok {
-		t.Scan, t.cost = false, max(t.cost, bulkCost*float64(size)/budget.SmallBytes)
+	s := c.member.Store()
+	if s.UsesDiskIndex() {
+		return ErrWait // a disk read would hold up the other requests of the connection
 	}
+	if size, ok := s.SmallRangeBytes(r.Key, r.RangeEnd, budget.SmallBytes); ok {
+		t.treatAsGet(size)
+	}
+	return nil
+}
+
+// sizeRangeOnDisk completes sizeRange.
+func (c *Cluster) sizeRangeOnDisk(_ context.Context, t *Ticket) error {
+	r := t.Message.(*pb.RangeRequest)
+	size, ok := c.member.Store().SmallRangeBytesOnDisk(r.Key, r.RangeEnd, budget.SmallBytes)
+	if ok {
+		t.treatAsGet(size)
+	}
+	return nil
+}
+
+// treatAsGet replaces the estimate for a scan with that for a small response of the given size.
+func (t *Ticket) treatAsGet(sizeBytes int64) {
+	t.Scan = false
+	t.cost = max(t.Size.Cost, bulkCost*float64(sizeBytes)/budget.SmallBytes)
 }
 
 // window holds the requests in flight of one class in a cluster. Cluster.mu guards it.

@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
+	"github.com/kvorum/kvorum/internal/util/diskspace"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -154,6 +155,8 @@ func (a *Archiver) write(ctx context.Context) {
 	if a.cfg.Rehearsal() {
 		return
 	}
+	fs := a.cfg.Scratch.FS
+	ctx = diskspace.WithMemberDir(ctx, fs, fs.PathDir(a.cfg.Scratch.Dir))
 	a.RecordAndTest(ctx, a.restoreTests())
 }
 

@@ -43,7 +43,7 @@ func plan(c Cluster, r Request) (group.MemberID, error) {
 	return id, err
 }
 
-func TestR44Plan(t *testing.T) {
+func TestReplacementPlan(t *testing.T) {
 	twoMembers := func(c *Cluster) {
 		c.Table.Config.Voters, c.Healthy = []group.MemberID{1, 3}, []group.MemberID{1}
 	}
@@ -122,7 +122,7 @@ func TestFailedReplacementStillReplacesTheVoter(t *testing.T) {
 	}
 }
 
-func TestR44RateLimit(t *testing.T) {
+func TestReplacementsAreRateLimited(t *testing.T) {
 	c, r := threeMembers()
 	c.Interval = time.Second
 	var waits []int
@@ -153,11 +153,11 @@ func TestR44RateLimit(t *testing.T) {
 
 func TestQuotaFor(t *testing.T) {
 	q := QuotaFor("a", Report{DiskBytes: 8 << 30, MachineBytes: 16 << 30})
-	if q.Bytes != 2<<30 || !strings.Contains(q.Reason, "a has 8GiB of disk") {
+	if q.Bytes != 2<<30 || !strings.Contains(q.Reason, "a has 8.0 GiB of disk") {
 		t.Errorf("got %+v", q)
 	}
 	q = QuotaFor("b", Report{DiskBytes: 80 << 30, BudgetBytes: 512 << 20, MachineBytes: 1 << 20})
-	if q.Bytes != 1<<30 || !strings.Contains(q.Reason, "b has 512MiB of memory budget") {
+	if q.Bytes != 1<<30 || !strings.Contains(q.Reason, "b has 512.0 MiB of memory budget") {
 		t.Errorf("got %+v", q)
 	}
 	onDisk := Report{DiskBytes: 80 << 30, BudgetBytes: 512 << 20, DiskIndex: true}

@@ -79,11 +79,13 @@ type Store interface {
 	AlarmActive(kind pb.AlarmType, member group.MemberID) bool
 	Alarms(kind pb.AlarmType) []*pb.AlarmMember
 	Autopilot() store.Autopilot
+	CompactRevision() int64
 	FeatureLevel() uint64
 	HistoryBytes() int64
 	MemberTable() store.MemberTable
 	PhysicalBytes() int64
 	Pruning() bool
+	Revision() int64
 	RevisionKeeping(keepBytes int64) (int64, error)
 	SizeBytes() int64
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-func TestR65ReplacementNeedsProof(t *testing.T) {
+func TestReplacementNeedsProof(t *testing.T) {
 	upTo := func(last group.Index, id uint64) *history.History {
 		return &history.History{
 			Epochs: []history.Epoch{{Term: 2, First: 2, Last: last, ID: id}}, Committed: last,

@@ -25,7 +25,7 @@ var ErrOutdated = fmt.Errorf("%w", ErrNeedsRepair)
 
 // errDiverged is the reason why a member with readable but different data is not replaced.
 var errDiverged = errors.New("a CORRUPT alarm names this member, but the majority may be the one " +
-	"that is wrong: compare the copies as in \"Recover from data corruption\" in the manual")
+	"that is wrong: compare the copies; see docs/operations/recovery/corrupt-alarm.md")
 
 // quorumTimeout limits the check whether the cluster has a quorum.
 const quorumTimeout = 2 * time.Second

@@ -10,7 +10,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -231,7 +231,7 @@ func (c Cluster) checkSpace(r Request) error {
 		// The database size is left out, so that the text does not change with every write.
 		return fmt.Errorf("%w: the disk of %s must have room for the database and %s more, in "+
 			"addition to the old files: free up space or enlarge the disk", ErrNoSpace,
-			r.Location.DataDir, budget.FormatSize(spareBytes))
+			r.Location.DataDir, terminal.Size(spareBytes))
 	}
 	return nil
 }

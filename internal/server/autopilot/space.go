@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -61,7 +61,7 @@ func QuotaFor(name string, r Report) (q Quota) {
 	lower := func(resource string, size, quota int64) {
 		if quota = max(quota&^(1<<20-1), MinQuotaBytes); size > 0 &&
 			(q.Bytes == 0 || quota < q.Bytes) {
-			q = Quota{quota, fmt.Sprintf("member %s has %s of %s", name, budget.FormatSize(size),
+			q = Quota{quota, fmt.Sprintf("member %s has %s of %s", name, terminal.Size(size),
 				resource)}
 		}
 	}
@@ -84,7 +84,7 @@ func QuotaFor(name string, r Report) (q Quota) {
 func (q Quota) allowing(u Usage, freeBytes int64) Quota {
 	growth := min(u.SizeBytes, (freeBytes-reserveBytes)/2)
 	if floor := min(u.SizeBytes+growth, u.QuotaBytes); growth > 0 && floor > q.Bytes {
-		return Quota{floor, q.Reason + ", but the database holds " + budget.FormatSize(u.SizeBytes)}
+		return Quota{floor, q.Reason + ", but the database holds " + terminal.Size(u.SizeBytes)}
 	}
 	return q
 }
@@ -148,12 +148,12 @@ func (u Usage) liveBytes() int64 { return u.SizeBytes - u.HistoryBytes }
 
 // String describes the usage for the reason of an action.
 func (u Usage) String() string {
-	text := "the database holds " + budget.FormatSize(u.SizeBytes)
+	text := "the database holds " + terminal.Size(u.SizeBytes)
 	if u.HistoryBytes > 0 {
-		text += ", of which " + budget.FormatSize(u.HistoryBytes) + " is history"
+		text += ", of which " + terminal.Size(u.HistoryBytes) + " is history"
 	}
 	if u.QuotaBytes < 0 {
 		return text + ", and there is no quota"
 	}
-	return text + ", and the quota is " + budget.FormatSize(u.QuotaBytes)
+	return text + ", and the quota is " + terminal.Size(u.QuotaBytes)
 }

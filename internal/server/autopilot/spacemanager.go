@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -15,7 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/space"
-	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -34,6 +35,7 @@ type spaceManager struct {
 	hadSpace bool
 	// tooSmall lists the members that could not hold the quota at the last review.
 	tooSmall []group.MemberID
+	settled  space.SettledRevision
 }
 
 func (m *spaceManager) step(ctx context.Context) {
@@ -53,9 +55,16 @@ func (m *spaceManager) step(ctx context.Context) {
 		m.adjustQuota(ctx, reports)
 		m.disarm(ctx, reports)
 	}
+	m.compact(ctx)
+}
+
+// compact compacts the history if that is due. No write waits for it, so it can spare the revisions
+// that watchers still need.
+func (m *spaceManager) compact(ctx context.Context) {
 	m.compacting.Lock()
 	defer m.compacting.Unlock()
-	_, _ = m.compactNearQuota(ctx, 0) // act has logged the error, and the next step retries
+	settled, _ := m.settled.Advance(m.store().Revision())
+	_, _ = m.compactNearQuota(ctx, 0, settled) // act has logged the error; the next step retries
 }
 
 // usage returns the size of the database after a write that costs costBytes. History that autopilot
@@ -81,19 +90,22 @@ func (p *Pilot) AutomaticQuota() int64 {
 func (p *Pilot) WouldDisarm() bool { return p.disarms() && p.usage(0).HasSpace() }
 
 // compactNearQuota compacts the history if that is due, and reports whether the database shrank.
-// The caller holds p.compacting.
-func (p *Pilot) compactNearQuota(ctx context.Context, costBytes int64) (bool, error) {
+// It does not compact beyond maxRevision. The caller holds p.compacting.
+func (p *Pilot) compactNearQuota(ctx context.Context, costBytes, maxRevision int64) (bool, error) {
 	usage := p.usage(costBytes)
 	keepBytes, due := usage.Compaction()
 	if !due {
 		return false, nil
 	}
-	return p.compactKeeping(ctx, keepBytes, usage.String())
+	return p.compactKeeping(ctx, keepBytes, maxRevision, usage.String())
 }
 
-func (p *Pilot) compactKeeping(ctx context.Context, keepBytes int64, reason string) (bool, error) {
+func (p *Pilot) compactKeeping(
+	ctx context.Context, keepBytes, maxRevision int64, reason string,
+) (bool, error) {
 	revision, err := p.store().RevisionKeeping(keepBytes)
-	if err != nil || revision == 0 {
+	revision = min(revision, maxRevision)
+	if err != nil || revision <= max(p.store().CompactRevision(), 0) {
 		return false, err
 	}
 	req := &pb.InternalRaftRequest{Compaction: &pb.CompactionRequest{Revision: revision}}
@@ -115,7 +127,7 @@ func (p *Pilot) MakeRoom(ctx context.Context, req proto.Message) error {
 	p.compacting.Lock()
 	defer p.compacting.Unlock()
 	for p.member.OverQuota(req) {
-		shrank, err := p.compactNearQuota(ctx, command.Cost(req))
+		shrank, err := p.compactNearQuota(ctx, command.Cost(req), math.MaxInt64)
 		switch {
 		case err != nil: // the outcome of the compaction may be unknown, but not that of the write
 			return fmt.Errorf("%w: failed to compact the history: %s", replica.ErrNotSent,
@@ -177,7 +189,7 @@ func (m *spaceManager) adjustQuota(
 		_ = m.act(ctx, &pb.InternalRaftRequest{}, command.Autopilot{ // the next review retries
 			QuotaBytes: quota.Bytes,
 			Action: command.NewAction(command.ActionQuota, time.Now(),
-				"set the quota to "+budget.FormatSize(quota.Bytes), quota.Reason),
+				"set the quota to "+terminal.Size(quota.Bytes), quota.Reason),
 		})
 	}
 }
@@ -199,7 +211,8 @@ func (m *spaceManager) disarm(ctx context.Context, reports map[group.MemberID]Re
 	}
 	full := len(m.store().Alarms(pb.AlarmType_NOSPACE)) > 0
 	if keepBytes, due := usage.Compaction(); full && due { // another member has a lower quota
-		_, _ = m.compactKeeping(ctx, keepBytes, usage.String()) // the next review retries
+		// After an error, the next review retries.
+		_, _ = m.compactKeeping(ctx, keepBytes, math.MaxInt64, usage.String())
 	}
 	settled := m.hadSpace && usage.HasSpace()
 	m.hadSpace = full && usage.HasSpace()

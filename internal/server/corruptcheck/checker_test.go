@@ -19,7 +19,7 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-func TestR30OutliersDifferFromTheMajority(t *testing.T) {
+func TestOutliersDifferFromTheMajority(t *testing.T) {
 	for _, c := range []struct {
 		found   states
 		members int
@@ -50,7 +50,7 @@ func TestR30OutliersDifferFromTheMajority(t *testing.T) {
 	}
 }
 
-func TestR30StatesAreComparedAtTheSameEntry(t *testing.T) {
+func TestStatesAreComparedAtTheSameEntry(t *testing.T) {
 	list := func(pairs ...uint64) (out []store.Checkpoint) {
 		for i := 0; i < len(pairs); i += 2 {
 			out = append(out, store.Checkpoint{Index: group.Index(pairs[i]), Hash: pairs[i+1]})

@@ -63,6 +63,8 @@ const (
 	MemoryLow        Code = "memory_low"
 	DescriptorsLow   Code = "file_descriptors_low"
 	TLSInvalid       Code = "tls_files_invalid"
+	TLSIncomplete    Code = "tls_files_incomplete"
+	CRLDeferred      Code = "revocation_deferred"
 	StrayFiles       Code = "machine_files"
 	AuditMissing     Code = "audit_log_missing"
 	AuditGap         Code = "audit_log_gap"
@@ -94,6 +96,7 @@ const (
 	ApplyStalled        Code = "apply_stalled"
 	DiskFull            Code = "disk_full"
 	WritesStalled       Code = "writes_stalled"
+	Unconfirmed         Code = "entries_unconfirmed"
 	RestartFails        Code = "restart_would_fail"
 	EvenVoters          Code = "even_voter_count"
 	ZoneCritical        Code = "quorum_depends_on_zone"
@@ -582,6 +585,12 @@ var table = []row{
 			"times in backups depend",
 	},
 	{
+		code: Unconfirmed, severity: Warning, scope: ScopeMember,
+		message: "the stale reads and snapshots of {member} may lack its last writes before a " +
+			"restart, which no leader has confirmed: {detail}",
+		remedy: "start a majority of the members; a recovery from this member keeps those writes",
+	},
+	{
 		code: PeersIgnored, severity: Warning, scope: ScopeMember,
 		message: "{member} is configured to run with other members, but {detail}, so they may " +
 			"be separate clusters that grant the same locks",
@@ -720,8 +729,19 @@ var table = []row{
 	},
 	{
 		code: TLSInvalid, severity: Warning, scope: ScopeMachine, effects: noRestart | private,
-		message: "{member} has an unusable TLS file, and cannot restart: {detail}",
-		remedy:  "correct the file, and make it readable by the service",
+		message: "{member} has an unusable TLS file, and should not restart: {detail}",
+		remedy:  "replace or correct the file, and check that the service can read it",
+	},
+	{
+		code: TLSIncomplete, severity: Warning, scope: ScopeMachine, effects: private,
+		message: "{member} does not fully apply a TLS file: {detail}",
+		remedy:  "replace the file with a valid one from its CA; the member reloads it",
+	},
+	{
+		code: CRLDeferred, severity: Warning, scope: ScopeMachine, effects: private,
+		message: "{member} admits revoked peers, because the quorum depends on them: {detail}",
+		remedy: "start the members that are down; replace the revoked ones or their " +
+			"certificates, one at a time; or withdraw the revocation",
 	},
 	{
 		code: StrayFiles, severity: Warning, scope: ScopeMachine,

@@ -34,6 +34,10 @@ type Withdrawn struct {
 	Unrevoked []string
 	// CurrentCAs has the CAs that the directory still trusts.
 	CurrentCAs []string
+	// Step names the step of a CA rotation in progress. StepCAs has the content of each of its CA
+	// files, whose order differs between the steps.
+	Step    string
+	StepCAs [][]string
 }
 
 // Check returns an observation for each kind of withdrawn credential that a member still accepts.
@@ -56,10 +60,27 @@ func (w Withdrawn) Check(a Accepted) []Observation {
 		ca = "it accepts all client certificates from before the rebuild" + untilFinish
 	}
 	return slices.Concat(
+		w.checkStep(a),
 		when(lacksEntry, StillAccepted, "it accepts revoked certificates"),
 		when(trustsRetiredCA, StillAccepted, ca),
 		when(overlap(a.ArchiveKeys, w.ArchiveKeys), StillAccepted,
 			"it encrypts new backups for a retired archive key"))
+}
+
+// checkStep reports a member that lacks the current step of a CA rotation. That is only a warning:
+// no protection is lacking, but the next step must wait.
+func (w Withdrawn) checkStep(a Accepted) []Observation {
+	installed := strings.Join(a.CAs, " ")
+	isMissing := func(cas []string) bool {
+		return !strings.Contains(installed, strings.Join(cas, " "))
+	}
+	if len(a.CAs) == 0 || !slices.ContainsFunc(w.StepCAs, isMissing) {
+		return nil
+	}
+	return []Observation{{
+		Code: StillAccepted, Severity: Warning,
+		Detail: "it lacks the files of --rotate-ca " + w.Step + ", which the next step requires",
+	}}
 }
 
 func overlap(a, b []string) bool {

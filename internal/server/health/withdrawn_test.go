@@ -51,3 +51,17 @@ func TestRemedyForRevokedPeers(t *testing.T) {
 		}
 	}
 }
+
+func TestMissedStepOfARotation(t *testing.T) {
+	w := Withdrawn{
+		CurrentCAs: []string{"new", "old"}, Step: "switch", StepCAs: [][]string{{"new", "old"}},
+	}
+	for _, cas := range [][]string{{"old"}, {"old", "new"}} {
+		if got := w.Check(Accepted{CAs: cas}); len(got) != 1 || got[0].Severity != Warning {
+			t.Errorf("with the CAs %v: got %v, want a warning", cas, got)
+		}
+	}
+	if got := w.Check(Accepted{CAs: []string{"new", "old"}}); len(got) > 0 {
+		t.Error("with the current step: got", got)
+	}
+}

@@ -54,9 +54,9 @@ func (s *Service) Since(ctx context.Context, q mvcc.DiffRequest, stale bool) (*m
 // read.
 func (s *Service) Deleted(
 	ctx context.Context, q mvcc.DeletedRequest, stale bool,
-) (mvcc.DeletedKeys, error) {
+) (mvcc.DeletedPage, error) {
 	if err := s.Local.ReadBarrier(ctx, stale); err != nil {
-		return mvcc.DeletedKeys{}, err
+		return mvcc.DeletedPage{}, err
 	}
 	key, end := []byte(cmp.Or(q.From, "\x00")), []byte(cmp.Or(q.End, "\x00"))
 	var allowed access.Access
@@ -65,11 +65,11 @@ func (s *Service) Deleted(
 		return err
 	})
 	if err != nil {
-		return mvcc.DeletedKeys{}, err
+		return mvcc.DeletedPage{}, err
 	}
 	found, err := s.Store.Deleted(q)
 	if err != nil {
-		return mvcc.DeletedKeys{}, err
+		return mvcc.DeletedPage{}, err
 	}
 	return found, allowed.Validate()
 }

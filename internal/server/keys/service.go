@@ -23,7 +23,7 @@ type Store interface {
 	AwaitPruning(ctx context.Context) error
 	Children(b mvcc.ListRequest) (*mvcc.Listing, error)
 	CompactRevision() int64
-	Deleted(q mvcc.DeletedRequest) (mvcc.DeletedKeys, error)
+	Deleted(q mvcc.DeletedRequest) (mvcc.DeletedPage, error)
 	Failure() error
 	KeyHistory(q mvcc.HistoryRequest) (_ []mvcc.KeyChange, _ bool, err error)
 	Quotas() []store.Quota

@@ -32,6 +32,7 @@ func (s *Service) Register(mux *peerrpc.Mux) {
 	peerrpc.Handle(mux, lessor.Service, "KeepAlive", s.Lessor.KeepAlive)
 	peerrpc.Handle(mux, lessor.Service, "KeepAllAlive", s.Lessor.KeepAllAlive)
 	peerrpc.Handle(mux, lessor.Service, "TimeToLive", s.Lessor.TimeToLive)
+	peerrpc.Handle(mux, lessor.Service, "Inherit", s.Lessor.Inherit)
 }
 
 // Start is the Service's supervisor.Component.

@@ -99,7 +99,7 @@ func (s *Service) LeaseLeases(
 		return nil, err
 	}
 	var allowed access.Access
-	if !s.Auth.Unguarded().Basic {
+	if !s.Auth.Unguarded().Disruptive {
 		if allowed, err = s.Auth.Allow(ctx, s.Auth.MayReadLeases); err != nil {
 			return nil, err
 		}

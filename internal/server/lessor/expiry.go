@@ -39,6 +39,12 @@ func (l *Lessor) Revoked(id lease.ID) {
 // Appended must receive the entries that this member appends as the leader.
 func (l *Lessor) Appended(entries []*raftpb.Entry) { l.tracker.Appended(entries) }
 
+// expiryRun is one call of RunExpiry that has started the Expirer.
+type expiryRun struct {
+	term group.Term
+	done chan struct{}
+}
+
 // RunExpiry expires and checkpoints leases during a term in which this member is the leader.
 func (l *Lessor) RunExpiry(ctx context.Context, term group.Term) {
 	// After a linearizable read, an entry of this term has been applied, and with it all proposals
@@ -52,8 +58,11 @@ func (l *Lessor) RunExpiry(ctx context.Context, term group.Term) {
 	if !l.retryInTerm(ctx, begin) || !l.tracker.leads(uint64(term)) {
 		return
 	}
+	run := &expiryRun{term, make(chan struct{})}
+	l.expiry.Store(run)
+	defer close(run.done)
 	l.tracker.Expirer.Start(time.Now(), uint64(term), l.cfg.Grace, l.member.Store().Leases)
-	defer l.tracker.Expirer.Stop()
+	defer l.endTerm(ctx, term)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {

@@ -19,7 +19,7 @@ import (
 )
 
 // Service is the peer RPC service through which followers forward lease requests to the leader. Its
-// methods are KeepAlive, KeepAllAlive and TimeToLive, and use etcd's messages.
+// methods are KeepAlive, KeepAllAlive and TimeToLive, which use etcd's messages, and Inherit.
 const Service = "kvorum.server.v1.Leases"
 
 // KeepAlive renews a lease on the leader. It may wait for a pending revocation or checkpoint.

@@ -67,6 +67,7 @@ type Lessor struct {
 	member   Member
 	tracker  *Tracker
 	renewals *renewals
+	expiry   atomic.Pointer[expiryRun] // the latest, or nil
 
 	granted, revoked, renewed, expired atomic.Uint64
 }

@@ -27,6 +27,35 @@ func (s *Service) RaftState(ctx context.Context) (RaftState, error) {
 	return RaftState{s.Local.Status(), s.Local.LogStatus()}, nil
 }
 
+// Protocol is a member's own part in the Raft protocol.
+type Protocol struct {
+	replica.Status
+	// VoteName is the name of the candidate that the member has voted for in its term, or "".
+	Name, VoteName string
+	// Tail is the end of the log, newest first. It is empty before the cutover from etcd.
+	Tail   []*raftpb.Entry
+	Events []replica.Event
+}
+
+// Protocol contacts no other member. The limits are those of replica.Member.Tail.
+func (s *Service) Protocol(ctx context.Context, limit, maxBytes int) (p Protocol, err error) {
+	// The indexes are read first. Otherwise, they could cover an entry that was replaced since.
+	state, err := s.RaftState(ctx)
+	if err != nil {
+		return p, err
+	}
+	p = Protocol{Status: state.Status, Name: s.Local.Name()}
+	if state.Vote != 0 && state.VoteTerm == state.Term {
+		p.VoteName = s.Local.NameOf(state.Vote)
+	}
+	// The events precede the entries too, or a replaced entry could be shown as its replacement.
+	p.Events = s.Local.RaftEvents(0)
+	if r := s.Local.Replica(); r != nil {
+		p.Tail, err = r.Tail(limit, maxBytes)
+	}
+	return p, err
+}
+
 // LastEntries returns the most recently applied entries, newest first. It stops after limit
 // entries, once their size reaches maxBytes, or at the start of the Raft log. The caller must not
 // modify the entries.

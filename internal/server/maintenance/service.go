@@ -66,7 +66,7 @@ func (s *Service) Alarm(ctx context.Context, req *pb.AlarmRequest) (*pb.AlarmRes
 	if err := s.Local.Barrier(ctx); err != nil {
 		return nil, err
 	}
-	if err := s.Auth.RequireUserUnless(ctx, s.Auth.Unguarded().Basic); err != nil {
+	if err := s.Auth.RequireProbeUnless(ctx, s.Auth.Unguarded().Basic); err != nil {
 		return nil, err
 	}
 	return &pb.AlarmResponse{Header: s.Local.FillHeader(nil), Alarms: s.Store.Alarms(req.Alarm)},

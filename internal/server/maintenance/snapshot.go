@@ -26,9 +26,13 @@ type Snapshots struct {
 	// etcd.
 	Supported    store.Version
 	KeptVersions func() (cluster, storage string, ok bool)
+	// EtcdRelease returns the value of etcdsnap.Features.EtcdRelease.
+	EtcdRelease func() string
 	// Convert is etcdmigrate.Snapshot. The caller passes it so that this package does not link the
 	// migration.
 	Convert func(ctx context.Context, view *store.Export, cluster, storage string) etcdsnap.State
+	// Revocations is server.Hooks.RevocationLists.
+	Revocations func() [][]byte
 	// Hosted is nil in a logical cluster. It is like server.Hosted.Member.
 	Hosted func(cluster uint64) (member *Snapshots, authorize func(authenticated bool) error)
 }
@@ -73,6 +77,11 @@ func (s *Snapshots) Snapshot(
 
 // ownSnapshot streams this member's database. It performs no authorization.
 func (s *Snapshots) ownSnapshot(ctx context.Context, send snapshotSender) error {
+	unconfirmed := s.Local.Status().Unconfirmed // first, because the number only falls
+	marked := func(piece *pb.SnapshotResponse) error {
+		setUnconfirmed(piece, unconfirmed)
+		return send(piece)
+	}
 	view, err := s.Store.Export()
 	if err != nil {
 		return err
@@ -81,7 +90,7 @@ func (s *Snapshots) ownSnapshot(ctx context.Context, send snapshotSender) error 
 	if !view.Position().Config.Contains(s.Local.ID()) {
 		return errors.Join(local.ErrJoining, view.Close())
 	}
-	return errors.Join(s.sendSnapshot(ctx, view, send), view.Close())
+	return errors.Join(s.sendSnapshot(ctx, view, marked), view.Close())
 }
 
 func (s *Snapshots) sendSnapshot(
@@ -94,6 +103,10 @@ func (s *Snapshots) sendSnapshot(
 	}
 	state := s.Convert(ctx, view, cluster, storage)
 	state.Features.Cluster = s.Local.ClusterID()
+	state.Features.EtcdRelease = s.EtcdRelease()
+	if s.Revocations != nil { // they include the replicated ones, and need no quorum
+		state.Features.Revocations = s.Revocations()
+	}
 	if w := s.Local.MemberTable().Witness; w != nil && w.ID != 0 {
 		state.Features.Witness = &etcdsnap.Witness{ID: uint64(w.ID)}
 		if !s.Local.IsLogical() { // a tenant must not see the operator's storage

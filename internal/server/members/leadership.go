@@ -28,7 +28,7 @@ func (s *Service) MoveLeader(
 	ctx context.Context, req *pb.MoveLeaderRequest,
 ) (_ *pb.MoveLeaderResponse, err error) {
 	begin := s.Auth.BeginAdmin
-	if s.Auth.Unguarded().Maintenance {
+	if u := s.Auth.Unguarded(); u.Maintenance && u.Disruptive {
 		begin = s.Auth.Audit.Begin
 	}
 	end, err := begin(ctx, "MoveLeader", "member", group.MemberID(req.TargetID))

@@ -39,7 +39,7 @@ func (c cluster) CheckQuorum(ctx context.Context, r replica.Reconfiguration) err
 	}
 	now := c.MemberTable().Config
 	return quorum.Checker{
-		Ping: c.witness.Ping, ElectionTimeout: c.ElectionTimeout(),
+		Ping: c.witness.Ping, ElectionTimeout: c.ElectionTimeout(), Name: c.NameOf,
 		Progress: func(ctx context.Context) ([]core.Progress, error) {
 			_, all, err := c.Progress(ctx)
 			return all, err

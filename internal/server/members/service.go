@@ -80,7 +80,7 @@ func (s *Service) MemberList(
 	if err := s.Local.BarrierUnless(ctx, !req.Linearizable); err != nil {
 		return nil, err
 	}
-	if err := s.Auth.RequireUserUnless(ctx, s.Auth.Unguarded().Basic); err != nil {
+	if err := s.Auth.RequireProbeUnless(ctx, s.Auth.Unguarded().Basic); err != nil {
 		return nil, err
 	}
 	return &pb.MemberListResponse{

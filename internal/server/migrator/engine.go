@@ -312,6 +312,14 @@ func (e *Engine) Status() replica.Status { return e.current().Status() }
 // LogStatus implements engine.Engine.
 func (e *Engine) LogStatus() replica.LogStatus { return e.current().LogStatus() }
 
+// Replayed implements engine.Engine.
+func (e *Engine) Replayed() <-chan struct{} { return e.current().Replayed() }
+
+// VisitUnconfirmed implements engine.Engine.
+func (e *Engine) VisitUnconfirmed(visit func(*raftpb.Entry)) error {
+	return e.current().VisitUnconfirmed(visit)
+}
+
 // Committed implements engine.Engine.
 func (e *Engine) Committed(first group.Index, maxBytes uint64) ([]*raftpb.Entry, error) {
 	if n := e.native.Load(); n != nil {

@@ -56,10 +56,10 @@ type Store interface {
 	Leases() []lease.Lease
 }
 
-// Compatibility holds the settings that concern the etcd from which the cluster was migrated.
+// Compatibility holds the settings that concern the older etcd that the cluster imitates.
 type Compatibility struct {
-	// EtcdVersion is the release of the etcd that last ran on the data directory, such as "3.5.21";
-	// empty if unknown.
+	// EtcdVersion is the release of the etcd that last ran on the data directory, or that a new
+	// cluster imitates, such as "3.5.21". It is empty if there is none, or if it is unknown.
 	EtcdVersion string
 	// StrictAuth and RaiseClusterVersion end the compatibility with an older etcd; see release.go.
 	StrictAuth, RaiseClusterVersion bool

@@ -59,7 +59,7 @@ func (s *Service) Start(*supervisor.Supervisor) {
 // Status describes this member. The standard version fields hold the etcd API version; Kvorum's
 // release is in an extension field. Sizes are logical, as counted by the quota.
 func (s *Service) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
-	if err := s.Auth.RequireUserUnless(ctx, s.Auth.Unguarded().Maintenance); err != nil {
+	if err := s.Auth.RequireProbeUnless(ctx, s.Auth.Unguarded().Maintenance); err != nil {
 		return nil, err
 	}
 	st := s.Local.Status()
@@ -112,6 +112,14 @@ func (s *Service) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRe
 func (s *Service) extendStatus(ctx context.Context, resp *pb.StatusResponse) error {
 	var e health.Extension
 	request := health.Request(cmp.Or(metadata.ValueFromIncomingContext(ctx, health.RequestKey)...))
+	if request == "" {
+		return nil
+	}
+	// These requests run checks on the members, so the certificate of a probe is not sufficient.
+	u := s.Auth.Unguarded()
+	if err := s.Auth.RequireUserUnless(ctx, u.Maintenance && u.Disruptive); err != nil {
+		return err
+	}
 	switch request {
 	case health.RequestMember:
 		e.Member = new(s.forCaller(ctx, s.Inspector.SelfTest(ctx)))

@@ -33,7 +33,7 @@ func (s *Service) forClients(m health.Member) health.Member {
 		o := &m.Observed[i]
 		if isAlarm := o.Subject != ""; !isAlarm && o.Code != health.QuotaLow &&
 			o.Code != health.PrefixQuota && o.Code != health.ResourceGrowing &&
-			o.Code != health.ResourceRejected && o.Detail != "" {
+			o.Code != health.ResourceRejected && o.Code != health.Unconfirmed && o.Detail != "" {
 			o.Detail = Withheld
 		}
 	}

@@ -26,6 +26,15 @@ func (g *Guard) RequireUserUnless(ctx context.Context, unguarded bool) error {
 	return g.RequireUser(ctx)
 }
 
+// RequireProbeUnless is like RequireUserUnless, for the requests with which a probe checks a
+// member; see access.Authorizer.RequireProbe.
+func (g *Guard) RequireProbeUnless(ctx context.Context, unguarded bool) error {
+	if unguarded {
+		return nil
+	}
+	return g.RequireProbe(ctx)
+}
+
 // BeginAdmin starts an administrative operation, which requires the root role. Unless it returns an
 // error, the caller must defer end with the address of its own error. arguments are pairs of a name
 // and a value for the audit log.

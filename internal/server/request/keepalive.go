@@ -45,7 +45,7 @@ func (k *pendingKeepAlive) start() {
 	switch {
 	case err == nil, p.auth.Unguarded().Basic:
 		k.beginRenewal()
-	case errors.Is(err, access.ErrSlow):
+	case errors.Is(err, access.ErrWouldBlock):
 		k.state = keepAliveBlocked // the credentials take time to check
 	default:
 		k.state, k.err = keepAliveEnded, err
@@ -69,19 +69,19 @@ func (k *pendingKeepAlive) Done() <-chan struct{} {
 }
 
 // Finish implements Pending.
-func (k *pendingKeepAlive) Finish(cause error) (proto.Message, error) {
+func (k *pendingKeepAlive) Finish(cause error) (proto.Message, Progress, error) {
 	if k.state == keepAliveRenewing {
 		k.endRenewal(cause)
 	}
 	switch {
 	case k.state == keepAliveBlocked && cause != nil:
-		return nil, cause
+		return nil, Finished, cause
 	case k.state == keepAliveBlocked:
-		return nil, ErrSlow
+		return nil, NeedsResume, nil
 	case k.err != nil:
-		return nil, k.err
+		return nil, Finished, k.err
 	}
-	return k.resp, nil
+	return k.resp, Finished, nil
 }
 
 func (k *pendingKeepAlive) endRenewal(cause error) {

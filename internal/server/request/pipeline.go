@@ -13,7 +13,6 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server/access"
 	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/lessor"
 	"github.com/kvorum/kvorum/internal/server/local"
@@ -84,17 +83,23 @@ type Pending interface {
 	// Done is closed when Finish can be called without blocking. Requests in the same batch share a
 	// channel.
 	Done() <-chan struct{}
-	// Finish returns the response after Done is closed, or ErrSlow if Resume must be called first.
-	// A non-nil cause abandons the request.
-	Finish(cause error) (proto.Message, error)
+	// Finish collects the result after Done is closed. A non-nil cause abandons the request.
+	Finish(cause error) (proto.Message, Progress, error)
 	// Resume performs the blocking part of the request, limited by ctx. Done and Finish then apply
 	// to the remaining work.
 	Resume(ctx context.Context)
 }
 
-// ErrSlow indicates that a request needs the slow path: a disk read, a call to another member or a
-// credential check. Wait handles it.
-var ErrSlow = access.ErrSlow
+// Progress is how far Pending.Finish has taken a request.
+type Progress uint8
+
+const (
+	// Finished means that the response or the error is final.
+	Finished Progress = iota
+	// NeedsResume means that the next step may block: it is a disk read, a call to another member
+	// or a credential check. There is neither a response nor an error yet. Wait takes that step.
+	NeedsResume
+)
 
 // Begin starts a request on behalf of who, without blocking. If sent is not nil, it is the wire
 // encoding of the request and is decoded into req. Begin returns nil if decoding fails or the
@@ -136,8 +141,8 @@ func (p *Pipeline) Wait(ctx context.Context, b Pending) (proto.Message, error) {
 		case <-ctx.Done():
 			cause = context.Cause(ctx)
 		}
-		resp, err := b.Finish(cause)
-		if !errors.Is(err, ErrSlow) {
+		resp, progress, err := b.Finish(cause)
+		if progress == Finished {
 			return resp, err
 		}
 		b.Resume(ctx)
@@ -174,7 +179,9 @@ type rejectedRequest struct{ err error }
 
 func (rejectedRequest) Done() <-chan struct{} { return closed }
 
-func (r rejectedRequest) Finish(error) (proto.Message, error) { return nil, r.err }
+func (r rejectedRequest) Finish(error) (proto.Message, Progress, error) {
+	return nil, Finished, r.err
+}
 
 func (rejectedRequest) Resume(context.Context) {}
 

@@ -64,41 +64,44 @@ func (r *pendingRead) Done() <-chan struct{} {
 	return r.reading.Done()
 }
 
-// Finish implements Pending. It serves single-key reads whose value is in memory, and
-// returns ErrSlow for the rest.
-func (r *pendingRead) Finish(cause error) (proto.Message, error) {
+// Finish implements Pending. It serves single-key reads whose value is in memory, and leaves the
+// rest to Resume.
+func (r *pendingRead) Finish(cause error) (proto.Message, Progress, error) {
 	p := r.pipeline
 	if r.reading != nil {
 		err := endReading(r.reading, cause)
 		r.reading = nil
 		if err = r.endWait(err); err != nil {
-			return nil, err
+			return nil, Finished, err
 		}
 	}
 	if r.ended {
-		return r.resp, r.err
+		return r.resp, Finished, r.err
 	}
 	if cause != nil {
-		return nil, cause
+		return nil, Finished, cause
 	}
 	get, ok := r.req.(*pb.RangeRequest)
 	// Unlike this path, Resume can wait for the memory of the response.
 	if !ok || r.interrupted || p.cfg.Admission.Budgets.Responses.NearlyFull() {
-		return nil, ErrSlow
+		return nil, NeedsResume, nil
 	}
-	access, err := p.auth.AllowNow(r.who, p.auth.MayExecute(get))
+	allowed, err := p.auth.AllowNow(r.who, p.auth.MayExecute(get))
+	if errors.Is(err, access.ErrWouldBlock) {
+		return nil, NeedsResume, nil // the credentials take time to check
+	}
 	if err != nil {
-		return nil, err
+		return nil, Finished, err
 	}
 	resp := p.cfg.Store.RangeInMemory(get)
 	if resp == nil {
-		return nil, ErrSlow
+		return nil, NeedsResume, nil
 	}
-	if err := access.Validate(); err != nil {
-		return nil, err
+	if err := allowed.Validate(); err != nil {
+		return nil, Finished, err
 	}
 	p.local.FillHeader(resp.Header)
-	return resp, nil
+	return resp, Finished, nil
 }
 
 // endWait records the result of the quorum wait, and returns it if it is final.

@@ -134,17 +134,17 @@ func (t *tracked) Done() <-chan struct{} {
 }
 
 // Finish implements Pending.
-func (t *tracked) Finish(cause error) (resp proto.Message, err error) {
+func (t *tracked) Finish(cause error) (resp proto.Message, progress Progress, err error) {
 	switch t.state {
 	case admissionWaiting:
 		if cause == nil {
-			return nil, ErrSlow
+			return nil, NeedsResume, nil
 		}
 		err = cause
 	case admissionGranted:
-		resp, err = t.op.Finish(cause)
-		if errors.Is(err, ErrSlow) {
-			return nil, err // the operation has no result yet
+		resp, progress, err = t.op.Finish(cause)
+		if progress == NeedsResume {
+			return nil, NeedsResume, nil // the operation has no result to report yet
 		}
 	case admissionRejected:
 		err = t.err
@@ -153,7 +153,7 @@ func (t *tracked) Finish(cause error) (resp proto.Message, err error) {
 		t.reported = true
 		t.report(resp, err)
 	}
-	return resp, err
+	return resp, Finished, err
 }
 
 // Resume implements Pending.

@@ -80,7 +80,7 @@ func (w *pendingWrite) start() {
 	switch {
 	case err == nil:
 		w.state = writeProposed
-	case errors.Is(err, access.ErrSlow):
+	case errors.Is(err, access.ErrWouldBlock):
 		w.state = writeBlocked // the credentials take time to check
 	case access.MayBeStale(err):
 		w.state = writeBlocked // this member may not have applied the caller's permission yet
@@ -135,25 +135,26 @@ func (w *pendingWrite) Done() <-chan struct{} {
 }
 
 // Finish implements Pending.
-func (w *pendingWrite) Finish(cause error) (proto.Message, error) {
+func (w *pendingWrite) Finish(cause error) (proto.Message, Progress, error) {
 	switch {
 	case w.state == writeRejected:
-		return nil, w.err
+		return nil, Finished, w.err
 	case w.state == writeBlocked && cause != nil:
-		return nil, cause
+		return nil, Finished, cause
 	case w.state == writeBlocked:
-		return nil, ErrSlow
+		return nil, NeedsResume, nil
 	}
 	result, err := w.collect(cause)
 	if cause == nil && w.mayRepeat(result, err) {
 		w.state = writeBlocked
-		return nil, ErrSlow
+		return nil, NeedsResume, nil
 	}
 	if err != nil {
 		w.pipeline.failed.Add(1)
-		return nil, err
+		return nil, Finished, err
 	}
-	return w.respond(result)
+	resp, err := w.respond(result)
+	return resp, Finished, err
 }
 
 // collect returns the result of the proposal. A non-nil cause abandons the proposal.

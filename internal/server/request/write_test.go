@@ -44,7 +44,7 @@ func TestWriteIsRepeatedOnlyIfItWasNotApplied(t *testing.T) {
 		proposal *endedProposal
 		rejected error // before it was proposed
 	}{
-		{name: "blocked", want: ErrSlow},
+		{name: "blocked", want: errUnfinished},
 		{name: "blocked and abandoned", cause: canceled, want: canceled},
 		{
 			name: "rejected", rejected: ErrRequestTooLarge,
@@ -61,7 +61,7 @@ func TestWriteIsRepeatedOnlyIfItWasNotApplied(t *testing.T) {
 			name: "unknown outcome", proposal: failed(replica.ErrUnknown),
 			want: replica.ErrUnknown, counted: true,
 		},
-		{name: "engine replaced", proposal: failed(engine.ErrReplaced), want: ErrSlow},
+		{name: "engine replaced", proposal: failed(engine.ErrReplaced), want: errUnfinished},
 		{
 			name: "engine replaced, and abandoned", proposal: failed(engine.ErrReplaced),
 			cause: canceled, want: engine.ErrReplaced, counted: true,
@@ -72,7 +72,7 @@ func TestWriteIsRepeatedOnlyIfItWasNotApplied(t *testing.T) {
 		},
 		{
 			name: "stale signature", write: pendingWrite{attempts: maxSignAttempts - 1},
-			proposal: stale, want: ErrSlow,
+			proposal: stale, want: errUnfinished,
 		},
 		{
 			name: "stale too often", write: pendingWrite{attempts: maxSignAttempts},
@@ -90,7 +90,7 @@ func TestWriteIsRepeatedOnlyIfItWasNotApplied(t *testing.T) {
 			w.proposal = c.proposal
 			w.endAttempt(c.rejected)
 		}
-		_, err := w.Finish(c.cause)
+		_, err := finishNow(w, c.cause)
 		if c.proposal != nil && c.proposal.gaveUp != (c.cause != nil) {
 			t.Errorf("%s: the proposal was abandoned: %v", c.name, c.proposal.gaveUp)
 		}
@@ -98,7 +98,8 @@ func TestWriteIsRepeatedOnlyIfItWasNotApplied(t *testing.T) {
 		if !errors.Is(err, c.want) || counted != c.counted {
 			t.Errorf("%s: got %v, want %v; counted as failed: %v", c.name, err, c.want, counted)
 		}
-		if blocked := w.state == writeBlocked; c.cause == nil && blocked != (c.want == ErrSlow) {
+		blocked := w.state == writeBlocked
+		if c.cause == nil && blocked != (c.want == errUnfinished) {
 			t.Errorf("%s: Resume would propose the write: %v", c.name, blocked)
 		}
 		if w.state != writeBlocked {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"strconv"
-	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -12,21 +11,17 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 )
 
-// Lease renewals and the steps of deletions fill the reserve with history, which an API server
-// compacts only every five minutes. A member therefore compacts before it rejects such a write.
-// History cannot be recovered, so the member discards only the oldest, and little more than needed.
+// Lease renewals and other updates fill the reserve with history, which an API server compacts only
+// every five minutes. A member therefore compacts before it rejects a write. History cannot be
+// recovered, so the member discards only the oldest, and little more than needed.
 
 const (
 	// The history is compacted only while it exceeds minHistoryPercent of the quota. Below that, a
 	// compaction discards at most half of it.
 	minHistoryPercent = 1
 	// A compaction ends headroomPercent below the limit of the write that needs it. For the limits
-	// above dominantLimit, that leaves the flood rejected, so it cannot take the freed space.
+	// above floodLimit, that leaves a flood of updates rejected, so it cannot take the freed space.
 	headroomPercent = 2
-	// watchGrace is the minimum age of a revision that is compacted. An API server needs the
-	// previous value of each event. Without it, the API server ends all watches of the resource,
-	// and lists the resource again.
-	watchGrace = time.Second
 
 	// An API server puts the revision into compactRevisionKey before it compacts. It has stopped
 	// compacting if the key is unchanged for apiServerSilence, which is three default intervals.
@@ -34,40 +29,24 @@ const (
 	apiServerSilence   = 15 * time.Minute
 )
 
-// minHistoryFor returns the size up to which the history is not compacted for a write.
-func minHistoryFor(c claim, quotaBytes int64) int64 {
-	if c.resource.isEssential() && c.limit > dominantLimit {
-		// Leases must continue even if current objects have taken most of their reserve.
-		return percent(quotaBytes, minHistoryPercent) / 10
-	}
-	return percent(quotaBytes, minHistoryPercent)
-}
-
-// mayCompactFor reports whether history may be discarded to admit a write.
-func (g *Guard) mayCompactFor(c claim, u *usage, quotaBytes int64) bool {
-	own := u.shares[c.resource].historyBytes
-	fillsHistory := own > g.Store.HistoryBytes()/2 &&
-		own > percent(quotaBytes, ordinaryLimit-dominantLimit)
+// mayCompact reports whether history may be discarded to admit a write.
+func (g *Guard) mayCompact() bool {
+	size := g.Store.SizeBytes()
+	g.mu.Lock()
+	isMostlyKubernetes := g.ledger.isMostlyKubernetes(size)
+	g.mu.Unlock()
 	switch {
 	case !g.MayCompact():
 		return false
-	case !u.isMostlyKubernetes():
+	case !isMostlyKubernetes:
 		// A compaction affects all keys, and other applications may depend on their history.
 		return false
 	case g.Autopilot():
-		// The operator has chosen space over history, for any writer and any retention.
+		// The operator has chosen space over history, for any retention.
 		return true
-	case c.limit == dominantLimit && !c.resource.isEssential():
-		// A flood of updates must not cost the other resources their history. An essential resource
-		// can be dominant only because nothing compacts the history.
-		return false
-	case c.limit == ordinaryLimit && fillsHistory:
-		// Beside a larger resource, compactions would keep a flood of updates from ever becoming
-		// dominant.
-		return false
 	case g.HasRetention():
 		// The operator has asked for this history, unless an API server discards it anyway.
-		return u.apiServer.overridesRetention
+		return g.apiServer.Load().overridesRetention
 	}
 	return true
 }
@@ -75,10 +54,12 @@ func (g *Guard) mayCompactFor(c claim, u *usage, quotaBytes int64) bool {
 // compact takes one step toward keeping only keepBytes of history, after which the caller must
 // decide again. compacted is the compaction revision on which the caller has based its decision.
 func (g *Guard) compact(ctx context.Context, compacted, keepBytes int64) error {
-	if err := g.compacting.acquire(ctx); err != nil {
-		return err
+	select {
+	case g.compacting <- struct{}{}:
+		defer func() { <-g.compacting }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
-	defer g.compacting.release()
 	if g.Store.CompactRevision() != compacted {
 		return ctx.Err() // a second compaction would discard more than needed
 	}
@@ -86,7 +67,7 @@ func (g *Guard) compact(ctx context.Context, compacted, keepBytes int64) error {
 	if err != nil {
 		return err
 	}
-	settled, nextAt := g.settled.advance(g.Store.Revision())
+	settled, nextAt := g.settled.Advance(g.Store.Revision())
 	revision = min(revision, settled)
 	if revision <= max(compacted, 0) {
 		select {
@@ -107,25 +88,6 @@ func (g *Guard) compact(ctx context.Context, compacted, keepBytes int64) error {
 	return nil
 }
 
-// settledRevision tracks a revision that is at least watchGrace old. It is safe for concurrent use.
-type settledRevision struct {
-	mu               sync.Mutex
-	settled, sampled int64
-	sampledAt        time.Time
-}
-
-// advance takes the current revision. It returns the settled one, or 0, and the time from which
-// another call returns a later one.
-func (s *settledRevision) advance(current int64) (settled int64, nextAt time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if time.Since(s.sampledAt) >= watchGrace {
-		s.settled = s.sampled
-		s.sampled, s.sampledAt = current, time.Now()
-	}
-	return s.settled, s.sampledAt.Add(watchGrace)
-}
-
 // apiServerCompaction describes the compactions of the API servers.
 type apiServerCompaction struct {
 	revision  int64     // the value of compactRevisionKey, or 0
@@ -135,25 +97,25 @@ type apiServerCompaction struct {
 	overridesRetention bool
 }
 
-// readAPIServerCompaction updates the description in the latest measurement.
-func (g *Guard) readAPIServerCompaction(compacted int64) (c apiServerCompaction, _ error) {
-	// The measurement serves all writes, so it does not use the context of one.
-	req := &pb.RangeRequest{Key: []byte(compactRevisionKey)}
-	found, err := g.Store.Range(context.Background(), req)
+// followAPIServerCompaction updates g.apiServer.
+func (g *Guard) followAPIServerCompaction(ctx context.Context) error {
+	found, err := g.Store.Range(ctx, &pb.RangeRequest{Key: []byte(compactRevisionKey)})
 	if err != nil || len(found.Kvs) == 0 {
-		return c, err
+		g.apiServer.Store(new(apiServerCompaction))
+		return err
 	}
 	revision, err := strconv.ParseInt(string(found.Kvs[0].Value), 10, 64)
-	if err != nil || revision <= 0 {
-		return c, nil // no API server has compacted, so the retention applies
+	if err != nil || revision <= 0 { // no API server has compacted, so the retention applies
+		g.apiServer.Store(new(apiServerCompaction))
+		return nil
 	}
-	if u := g.latest.Load(); u != nil {
-		c = u.apiServer
-	}
+	c := *g.apiServer.Load()
 	if revision != c.revision {
 		c.revision, c.changedAt = revision, time.Now()
 	}
 	isRunning := time.Since(c.changedAt) < apiServerSilence
-	c.overridesRetention = isRunning && (c.overridesRetention || revision == compacted)
-	return c, nil
+	hasCompacted := revision == g.Store.CompactRevision()
+	c.overridesRetention = isRunning && (c.overridesRetention || hasCompacted)
+	g.apiServer.Store(&c)
+	return nil
 }

@@ -11,13 +11,17 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/space"
 	"github.com/kvorum/kvorum/replica"
 )
 
-// renew renews a lease until its history alone exceeds the reserve, and returns the first error.
+// renewedLeases is the number of leases that renew writes.
+const renewedLeases = 8
+
+// renew renews leases until their history alone exceeds the reserve, and returns the first error.
 func (f *fixture) renew() error {
-	for range 100 {
-		if err := f.put(lease, kib(8)); err != nil {
+	for i := range 800 {
+		if err := f.put(fmt.Sprint(lease, i%renewedLeases), kib(1)); err != nil {
 			return err
 		}
 	}
@@ -44,6 +48,7 @@ func TestRetentionIsKeptUnlessItIsOverridden(t *testing.T) {
 		"API server has stopped": {func(f *fixture) {
 			f.compactAsAPIServer(2)
 			time.Sleep(apiServerSilence)
+			f.tick()
 		}, false},
 		"retention is shorter than the API server's": {func(f *fixture) {
 			f.apply(&pb.CompactionRequest{Revision: 2})
@@ -81,7 +86,8 @@ func TestCompactionDiscardsOnlyWhatIsNeeded(t *testing.T) {
 
 func TestLeasesContinueWithLittleReserve(t *testing.T) {
 	withKubernetes(t, "98%", func(t *testing.T, f *fixture) {
-		f.apply(&pb.PutRequest{Key: []byte(prefix + reports + "0"), Value: []byte(kib(4000))})
+		f.mustPut(lease, kib(1))
+		f.apply(&pb.PutRequest{Key: []byte(prefix + reports + "0"), Value: []byte(kib(3980))})
 		for range 100 {
 			f.mustPut(lease, kib(1))
 		}
@@ -93,13 +99,13 @@ func TestRecentRevisionsAreNotCompacted(t *testing.T) {
 		f.flood(1000, kib(16), reports)
 		writtenAt, propose := map[int64]time.Time{}, f.Propose
 		f.Propose = func(ctx context.Context, req *pb.InternalRaftRequest) error {
-			if age := time.Since(writtenAt[req.Compaction.Revision]); age < watchGrace {
+			if age := time.Since(writtenAt[req.Compaction.Revision]); age < space.WatchGrace {
 				t.Errorf("revision %d was compacted after %v", req.Compaction.Revision, age)
 			}
 			return propose(ctx, req)
 		}
-		for range 100 {
-			f.mustPut(lease, kib(8))
+		for i := range 800 {
+			f.mustPut(fmt.Sprint(lease, i%renewedLeases), kib(1))
 			writtenAt[f.store.Revision()] = time.Now()
 		}
 	})
@@ -107,6 +113,7 @@ func TestRecentRevisionsAreNotCompacted(t *testing.T) {
 
 func TestHangingCompactionDelaysOnlyTheWritesThatNeedIt(t *testing.T) {
 	withKubernetes(t, "deletion", func(t *testing.T, f *fixture) {
+		f.mustPut(lease, kib(1))
 		f.flood(1000, kib(64), reports)
 		resume := make(chan struct{})
 		f.Propose = func(context.Context, *pb.InternalRaftRequest) error {
@@ -121,7 +128,7 @@ func TestHangingCompactionDelaysOnlyTheWritesThatNeedIt(t *testing.T) {
 			}
 			failed <- err
 		}()
-		time.Sleep(3 * watchGrace)
+		time.Sleep(3 * space.WatchGrace)
 		synctest.Wait()
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -140,20 +147,6 @@ func TestHangingCompactionDelaysOnlyTheWritesThatNeedIt(t *testing.T) {
 		}
 		if n := f.reserved.Load(); n != 0 {
 			t.Errorf("%d bytes are still reserved", n)
-		}
-	})
-}
-
-func TestWaitForAMeasurementEndsWithTheDeadline(t *testing.T) {
-	withKubernetes(t, "first measurement", func(t *testing.T, f *fixture) {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		if err := f.measuring.acquire(ctx); err != nil {
-			t.Fatal(err)
-		}
-		err := f.putKey(ctx, prefix+reports+"0", kib(4000))
-		if !errors.Is(err, replica.ErrNotSent) {
-			t.Errorf("got %v", err)
 		}
 	})
 }

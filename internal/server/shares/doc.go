@@ -1,13 +1,15 @@
-// Package shares keeps one Kubernetes resource from filling the database. It implements the space
-// half of --kubernetes-shares; package admission has the half about time.
+// Package shares keeps a flood of one Kubernetes resource from filling the database, or the memory
+// for keys with a lease. It implements the space half of --kubernetes-shares; package admission has
+// the half about time.
 //
-// A Guard finds the key prefixes of API servers, and measures the current keys and the history of
-// each resource. Near the quota, it rejects the writes of the resources that hold the most, so that
-// the NOSPACE alarm is never reached. limits.go has that decision, deletion.go its exception for
-// the steps of a deletion, and compaction.go the conditions for discarding history instead.
+// A ledger follows the applied writes, and records which resources have grown recently. Near the
+// quota, the rules give each write a limit, and a flood gets the lowest. The ledger and the rules
+// have no clock and no I/O. A Guard connects them to a member, and compacts the history before it
+// rejects a write.
 //
 // Like the quota itself, the shares are checked before a write is proposed. They add nothing to the
 // Raft log, so members with different settings or releases still apply the same changes.
 //
-// The only goroutine repeats the measurement.
+// One goroutine ages the ledger and saves it to a file. Another checks it against the index. No
+// write waits for either.
 package shares

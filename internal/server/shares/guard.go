@@ -4,38 +4,33 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server/supervisor"
+	"github.com/kvorum/kvorum/internal/server/admission"
+	"github.com/kvorum/kvorum/internal/server/space"
 	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 )
 
-const (
-	// The database is measured every measureInterval, plus pausePerKey for each of its keys. The
-	// pause keeps the cost at a fraction of a percent of one CPU.
-	measureInterval = 2 * time.Second
-	pausePerKey     = 200 * time.Microsecond
-	// A compaction can end a finding, so it shortens the pause.
-	compactedPausePerKey = pausePerKey / 10
-	// growthInterval is the minimum time over which growth is averaged, once a member has run that
-	// long. The maximum is twice as long.
-	growthInterval = 5 * time.Minute
-)
+// errOverShare looks to clients like a full database or an exceeded budget, but raises no alarm.
+var errOverShare = [pools]error{
+	spacePool:  fmt.Errorf("%w: %s", store.ErrNoSpace, restIsReserved),
+	memoryPool: fmt.Errorf("%w: %s", admission.ErrOutOfMemory, restIsReserved),
+}
 
-// errOverShare looks like a full database to clients, but raises no alarm.
-var errOverShare = fmt.Errorf("%w: the rest is reserved for other Kubernetes resources",
-	store.ErrNoSpace)
+const restIsReserved = "the rest is reserved for other Kubernetes resources"
 
 // Store is the part of store.Store that this package uses.
 type Store interface {
@@ -52,9 +47,15 @@ type Store interface {
 
 // Config holds the parts of a member that a Guard uses.
 type Config struct {
-	Store Store
+	Store   Store
+	FS      vfs.FS
+	DataDir string
+	// Ready returns a channel that is closed once the member has caught up with its cluster.
+	Ready func() <-chan struct{}
 	// Quota returns the storage quota, which is negative if there is none.
 	Quota func() int64
+	// LeasedKeyMemory returns the memory for the objects that have a lease, or 0 for no limit.
+	LeasedKeyMemory func() int64
 	// Autopilot reports whether autopilot compacts the history as the database nears the quota.
 	Autopilot func() bool
 	// HasRetention reports whether auto-compaction is configured.
@@ -69,120 +70,62 @@ type Config struct {
 type Guard struct {
 	Config
 
-	reserved atomic.Int64          // the cost of the admitted writes that are in flight
-	latest   atomic.Pointer[usage] // nil until the first measurement
-	// Only a write that needs a measurement or a compaction waits for one. Neither lock is acquired
-	// while the other, or mu, is held.
-	measuring, compacting lock
+	reserved    atomic.Int64 // the cost of the admitted writes that are in flight
+	leasedBytes atomic.Int64 // a copy of what the ledger's memoryPool holds
+	sampledAt   atomic.Int64 // the compaction revision of the last sample of the history
+	prefixes    atomic.Pointer[prefixes]
+	apiServer   atomic.Pointer[apiServerCompaction]
+	settled     space.SettledRevision
 
-	steps   deletionSteps
-	settled settledRevision
+	compacting       chan struct{} // full while a write compacts the history
+	scanning, saving sync.Mutex
 
-	mu sync.Mutex // guards the fields below
-	// Growth is measured from baseline, which nextBaseline replaces after growthInterval.
-	baseline, nextBaseline *usage
-	rejections             map[resource]rejections
-	warnedAt               time.Time
+	// mu guards the fields below. The store calls Resized with its own lock held, so neither the
+	// store nor a function of Config may be called under mu.
+	mu      sync.Mutex
+	ledger  *ledger
+	updates updateCounts
+	// replayedUpTo is the revision of a saved ledger. The store may apply those writes again.
+	replayedUpTo int64
+	// isComplete is set once a scan has counted the keys of all prefixes. hasGap is set if a
+	// complete ledger may have missed writes since.
+	isComplete, hasGap   bool
+	needsScan, needsSave bool
+	scan                 *scan // nil unless a scan is in progress
+
+	scannedAt, agedAt, warnedAt time.Time
+	periodAt, previousPeriodAt  time.Time
 }
+
+// neverSampled is a value of Guard.sampledAt that is not a compaction revision.
+const neverSampled = math.MinInt64
 
 // New returns a Guard. Its Store may be set later, but before any method is called.
 func New(cfg Config) *Guard {
-	return &Guard{Config: cfg, measuring: make(lock, 1), compacting: make(lock, 1)}
+	now := time.Now()
+	g := &Guard{
+		Config: cfg, compacting: make(chan struct{}, 1), ledger: newLedger(),
+		updates: updateCounts{}, needsScan: true,
+		agedAt: now, periodAt: now, previousPeriodAt: now,
+	}
+	g.prefixes.Store(new(prefixes))
+	g.apiServer.Store(new(apiServerCompaction))
+	g.sampledAt.Store(neverSampled)
+	return g
 }
 
-// rejections describes the rejected writes of a resource.
-type rejections struct {
-	count     uint64
-	lastBytes int64 // the cost of the last one
-}
-
-// Start is the Guard's supervisor.Component. It does nothing if g is nil.
-func (g *Guard) Start(tasks *supervisor.Supervisor) {
-	if g != nil {
-		tasks.GoEvery(measureInterval, g.refresh)
-	}
-}
-
-// refresh repeats the measurement if that is due.
-func (g *Guard) refresh(ctx context.Context) {
-	g.settled.advance(g.Store.Revision())
-	g.steps.expire()
-	if g.measuring.acquire(ctx) != nil {
-		return
-	}
-	defer g.measuring.release()
-	if g.isDue(g.latest.Load()) {
-		// A store that cannot be read has its own finding, and Reserve returns the error.
-		_, _ = g.measureLocked(ctx)
-	}
-}
-
-// isDue reports whether a measurement, which may be nil, should be repeated.
-func (g *Guard) isDue(u *usage) bool {
-	if u == nil {
-		return true
-	}
-	age := time.Since(u.at)
-	switch {
-	case u.compacted != g.Store.CompactRevision():
-		return age >= time.Duration(u.keys)*compactedPausePerKey
-	case u.sizeBytes == g.Store.SizeBytes() && age < growthInterval: // idle
-		return false
-	}
-	return age >= time.Duration(u.keys)*pausePerKey
-}
-
-func (g *Guard) measureLocked(ctx context.Context) (*usage, error) {
-	u, err := measure(ctx, g.Store)
-	if err == nil && len(u.prefixes) > 0 && g.HasRetention() {
-		u.apiServer, err = g.readAPIServerCompaction(u.compacted)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("failed to measure the Kubernetes resources: %w", err)
-	}
-	g.latest.Store(u)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.baseline == nil {
-		g.baseline, g.nextBaseline = u, u
-	} else if u.at.Sub(g.nextBaseline.at) >= growthInterval {
-		g.baseline, g.nextBaseline = g.nextBaseline, u
-	}
-	return u, nil
-}
-
-// current returns a measurement whose error is small in relation to the free space.
-func (g *Guard) current(ctx context.Context, quota int64) (*usage, error) {
-	isCurrent := func(u *usage) bool {
-		size := g.Store.SizeBytes()
-		return u != nil && u.compacted == g.Store.CompactRevision() &&
-			size-u.sizeBytes <= max((quota-size)/16, quota/1000)
-	}
-	if u := g.latest.Load(); isCurrent(u) {
-		return u, nil
-	}
-	arrived := time.Now()
-	if err := g.measuring.acquire(ctx); err != nil {
-		return nil, notSent("failed to wait for the measurement of the Kubernetes resources", err)
-	}
-	defer g.measuring.release()
-	// The writes that have waited share one measurement, however fast the database changes.
-	if u := g.latest.Load(); isCurrent(u) || (u != nil && u.at.After(arrived)) {
-		return u, nil
-	}
-	// The other writes need the result, even if this one's deadline passes.
-	return g.measureLocked(context.WithoutCancel(ctx))
-}
+// LeasedKeyBytes returns the memory that the keys of the objects with a lease take.
+func (g *Guard) LeasedKeyBytes() int64 { return g.leasedBytes.Load() }
 
 // ResourceOf returns the key prefix of the resource that a request puts, or "".
 func (g *Guard) ResourceOf(req proto.Message) (keyPrefix string) {
-	u := g.latest.Load()
-	if u == nil || len(u.prefixes) == 0 {
+	known := *g.prefixes.Load()
+	if len(known) == 0 {
 		return ""
 	}
 	traffic.Walk(req, nil, func(op, _ any) {
 		if put, ok := op.(*pb.PutRequest); ok && keyPrefix == "" {
-			r, _ := u.prefixes.resourceOf(string(put.Key))
+			r, _ := known.resourceOf(string(put.Key))
 			keyPrefix = r.keyPrefix
 		}
 	})
@@ -191,23 +134,30 @@ func (g *Guard) ResourceOf(req proto.Message) (keyPrefix string) {
 
 // TryReserve is like Reserve, but does not block. If it returns false, Reserve must decide.
 func (g *Guard) TryReserve(costBytes int64) bool {
-	quota, u := g.Quota(), g.latest.Load()
-	// An earlier measurement may precede the API server's first write.
-	hasNoKubernetes := u != nil && len(u.prefixes) == 0 && u.sizeBytes >= percent(quota, 90)
-	_, ok := g.reserveIf(costBytes, func(sizeBytes int64) bool {
-		return quota < 0 || sizeBytes <= percent(quota, dominantLimit) || hasNoKubernetes
-	})
+	if len(*g.prefixes.Load()) == 0 {
+		g.reserved.Add(costBytes)
+		return true
+	}
+	if !fits(g.LeasedKeyBytes(), floodLimit, g.LeasedKeyMemory()) {
+		return false
+	}
+	_, ok := g.reserveWithin(costBytes, floodLimit, g.Quota())
 	return ok
 }
 
-// reserveIf reserves costBytes if the size of the database after the write is allowed. It returns
-// that size, which includes the writes in flight.
-func (g *Guard) reserveIf(costBytes int64, allows func(int64) bool) (sizeBytes int64, ok bool) {
+// fits reports whether a pool may hold usedBytes under a limit.
+func fits(usedBytes, limit, capacityBytes int64) bool {
+	return capacityBytes <= 0 || usedBytes <= percent(capacityBytes, limit)
+}
+
+// reserveWithin reserves costBytes if the database stays within a limit. It returns the size of the
+// database after the write, which includes the writes in flight.
+func (g *Guard) reserveWithin(costBytes, limit, quotaBytes int64) (sizeBytes int64, ok bool) {
 	for {
 		// A write is applied before it is released, so this order cannot miss one.
 		reserved := g.reserved.Load()
 		sizeBytes = g.Store.SizeBytes() + reserved + costBytes
-		if !allows(sizeBytes) {
+		if !fits(sizeBytes, limit, quotaBytes) {
 			return sizeBytes, false
 		}
 		if g.reserved.CompareAndSwap(reserved, reserved+costBytes) {
@@ -219,91 +169,83 @@ func (g *Guard) reserveIf(costBytes int64, allows func(int64) bool) (sizeBytes i
 // Release ends the reservation of a write that has been applied, or has failed.
 func (g *Guard) Release(costBytes int64) { g.reserved.Add(-costBytes) }
 
-// Reserve admits or rejects a write. It may first wait for a measurement or a compaction, until ctx
-// is done. After a nil result, the caller must call Release. After an error, it must not propose
-// the write.
+// Reserve admits or rejects a write. It may first wait for a compaction, until ctx is done. After a
+// nil result, the caller must call Release. After an error, it must not propose the write.
 func (g *Guard) Reserve(ctx context.Context, req proto.Message, costBytes int64) error {
+	puts, err := g.putsOf(req)
+	if err != nil {
+		return err
+	}
+	g.setCapacity()
+	leased := g.claimOf(puts, memoryPool, 0)
+	if leased.limit == floodLimit && !fits(g.LeasedKeyBytes(), floodLimit, g.LeasedKeyMemory()) {
+		return g.reject(leased)
+	}
 	ctx, cancel := budget.LimitWait(ctx)
 	defer cancel()
-	for quota := g.Quota(); quota > 0; {
-		u, err := g.current(ctx, quota)
-		if err != nil {
-			return err
-		}
-		c, err := g.claimOf(u, req)
-		if err != nil {
-			return err
-		}
-		held := u.shares[c.resource]
-		size, ok := g.reserveIf(costBytes, func(sizeBytes int64) bool {
-			return fits(c.limit, quota, sizeBytes, held.bytes()+costBytes)
-		})
+	for {
+		c := g.claimOf(puts, spacePool, costBytes)
+		quota, compacted := g.Quota(), g.Store.CompactRevision()
+		size, ok := g.reserveWithin(costBytes, c.limit, quota)
 		if ok {
-			g.steps.count(c.steps)
+			g.countUpdates(puts)
 			return nil
 		}
-		history, minHistory := g.Store.HistoryBytes(), minHistoryFor(c, quota)
-		helps := history > minHistory &&
-			fits(c.limit, quota, size-history+minHistory, held.liveBytes+costBytes)
-		if helps && g.mayCompactFor(c, u, quota) {
-			excess := size - percent(quota, c.limit-headroomPercent)
-			keep := max(history-excess, min(history, percent(quota, minHistoryPercent))/2)
-			if err := g.compact(ctx, u.compacted, keep); err != nil {
-				return notSent("failed to compact the history", err)
+		history := g.Store.HistoryBytes()
+		if !g.compactsFor(c, size, history, quota) {
+			if c.resource != (resource{}) {
+				return g.reject(c)
 			}
-			continue
+			g.reserved.Add(costBytes) // only the quota itself limits this write
+			return nil
 		}
-		if c.resource == (resource{}) {
-			break // only the quota itself limits this write
+		excess := size - percent(quota, c.limit-headroomPercent)
+		keep := max(history-excess, min(history, percent(quota, minHistoryPercent))/2)
+		if err := g.compact(ctx, compacted, keep); err != nil {
+			// The cause is not wrapped: the outcome of a compaction may be unknown, but not that of
+			// the write.
+			return fmt.Errorf("%w: failed to compact the history: %s", replica.ErrNotSent,
+				err.Error())
 		}
-		g.noteRejection(c.resource, costBytes, helps)
-		return errOverShare
 	}
-	g.reserved.Add(costBytes)
-	return nil
 }
 
-// notSent returns the error for a write that was not proposed. It does not wrap the cause, because
-// the outcome of a compaction may be unknown, but not that of the write.
-func notSent(problem string, cause error) error {
-	return fmt.Errorf("%w: %s: %s", replica.ErrNotSent, problem, cause.Error())
+// compactsFor reports whether a compaction may and can make space for a write, after which the
+// database would have sizeBytes.
+func (g *Guard) compactsFor(c claim, sizeBytes, historyBytes, quotaBytes int64) bool {
+	if c.limit == floodLimit && !c.write.isCreation() && !g.Autopilot() {
+		return false // a flood of updates would discard the history of all keys again and again
+	}
+	spare := historyBytes - percent(quotaBytes, minHistoryPercent)
+	return spare > 0 && fits(sizeBytes-spare, c.limit, quotaBytes) && g.mayCompact()
 }
 
-// claim is the resource that a write is charged to, and the limit that applies.
-type claim struct {
-	resource resource // zero if the write puts no key that has a share
-	limit    int64
-	steps    []string // the keys whose puts use up one of their deletionSteps
+// objectPut is a put of a key that has a share.
+type objectPut struct {
+	key      string
+	resource resource
+	write    write
 }
 
-// claimOf returns the claim with the lowest limit among the puts of a request.
-func (g *Guard) claimOf(u *usage, req proto.Message) (claim, error) {
-	var puts []*pb.PutRequest
+func (g *Guard) putsOf(req proto.Message) (puts []objectPut, err error) {
+	known, quotas := *g.prefixes.Load(), g.Store.Quotas()
 	traffic.Walk(req, nil, func(op, _ any) {
-		if put, ok := op.(*pb.PutRequest); ok {
-			puts = append(puts, put)
+		put, ok := op.(*pb.PutRequest)
+		if !ok || err != nil {
+			return
 		}
-	})
-	lowest, quotas := claim{limit: essentialLimit}, g.Store.Quotas()
-	for _, put := range puts {
 		key := string(put.Key)
-		r, ok := u.prefixes.resourceOf(key)
+		r, ok := known.resourceOf(key)
 		if !ok || hasOwnQuota(quotas, r, key) {
-			continue
+			return
 		}
-		limit, err := g.cleanupLimitOf(u, r, put)
-		if err != nil {
-			return claim{}, err
-		}
-		if limit == cleanupLimit && !r.isEssential() {
-			lowest.steps = append(lowest.steps, key)
-		}
-		limit = max(limit, u.limitOf(r))
-		if limit <= lowest.limit {
-			lowest.resource, lowest.limit = r, limit
-		}
-	}
-	return lowest, nil
+		var old mvcc.Footprint
+		old, err = g.footprintOf(key)
+		w := newWrite(key, put.Value, put.Lease != 0, old)
+		w.isHeartbeat = r.path == "masterleases" || r.path == "leases"
+		puts = append(puts, objectPut{key, r, w})
+	})
+	return puts, err
 }
 
 // hasOwnQuota reports whether a prefix quota replaces the share for a key. A quota of the whole
@@ -314,36 +256,81 @@ func hasOwnQuota(quotas []store.Quota, r resource, key string) bool {
 	})
 }
 
-func (g *Guard) noteRejection(r resource, costBytes int64, compactionHelps bool) {
+// footprintOf looks a key up in the index.
+func (g *Guard) footprintOf(key string) (mvcc.Footprint, error) {
+	found, err := g.Store.Children(mvcc.ListRequest{Prefix: key, Delimiter: "\x00", Limit: 1})
+	if err != nil || len(found.Children) == 0 || found.Children[0].Name != key {
+		return mvcc.Footprint{}, err
+	}
+	return mvcc.FootprintOf(key, found.Children[0].SizeBytes, found.Children[0].Leased), nil
+}
+
+// claim is the put that decides about a request in one pool.
+type claim struct {
+	resource  resource // zero if the request has no put with a share in the pool
+	write     write
+	pool      pool
+	limit     int64
+	costBytes int64 // of the request
+}
+
+// claimOf returns the claim with the lowest limit among the puts of a request.
+func (g *Guard) claimOf(puts []objectPut, p pool, costBytes int64) claim {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.rejections == nil || len(g.rejections) >= maxResources {
-		g.rejections = map[resource]rejections{}
-	}
-	r = resource{strings.Clone(r.keyPrefix), strings.Clone(r.path)} // do not keep the whole key
-	g.rejections[r] = rejections{g.rejections[r].count + 1, costBytes}
-	if time.Since(g.warnedAt) >= time.Minute {
-		g.warnedAt = time.Now()
-		// The rejected resource may be a victim of the one that fills the database.
-		advice := `run "kvorum status" to find the cause, or raise the quota`
-		if compactionHelps {
-			advice = "compact the history, or raise the quota"
+	lowest := claim{pool: p, limit: updateLimit, costBytes: costBytes}
+	for _, put := range puts {
+		if p == memoryPool && !put.write.takesMemory() {
+			continue
 		}
-		g.Logger.Warn("database is nearly full; rejecting the writes of a Kubernetes resource",
-			"resource", r.name(), "advice", advice)
+		w := put.write
+		w.isRapid = g.updates.isRapid(put.key, w)
+		if limit := g.ledger.limitOf(g.accountLocked(put.resource), w, p); limit <= lowest.limit {
+			lowest.resource, lowest.write, lowest.limit = put.resource, w, limit
+		}
+	}
+	return lowest
+}
+
+// accountLocked returns the account of a resource, or an empty one.
+func (g *Guard) accountLocked(r resource) *account {
+	if a := g.ledger.Accounts[r.keyPrefix]; a != nil {
+		return a
+	}
+	return new(account)
+}
+
+func (g *Guard) countUpdates(puts []objectPut) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, put := range puts {
+		if !put.write.isCreation() {
+			g.updates.add(put.key, put.write)
+		}
 	}
 }
 
-// lock is a mutex whose wait ends with a context. Its capacity must be 1.
-type lock chan struct{}
-
-func (l lock) acquire(ctx context.Context) error {
-	select {
-	case l <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
+// reject records the rejection of a write, and returns its error.
+func (g *Guard) reject(c claim) error {
+	g.mu.Lock()
+	a := g.ledger.accountOf(c.resource.keyPrefix)
+	a.rejected++
+	a.lastRejected = c
+	a.lastRejected.resource = resource{} // do not keep the whole key
+	isDue := time.Since(g.warnedAt) >= time.Minute
+	if isDue {
+		g.warnedAt = time.Now()
 	}
+	g.mu.Unlock()
+	if isDue {
+		problem := "database is nearly full"
+		if c.pool == memoryPool {
+			problem = "memory for keys with a lease is nearly exhausted"
+		}
+		// The rejected resource may be a victim of the one that has grown.
+		g.Logger.Warn(problem+"; rejecting the writes of a Kubernetes resource",
+			"resource", c.resource.name(), "prefix", c.resource.etcdPrefix(),
+			"advice", `run "kvorum status" to find the cause`)
+	}
+	return errOverShare[c.pool]
 }
-
-func (l lock) release() { <-l }

@@ -12,12 +12,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -49,6 +51,7 @@ func newFixture(t *testing.T) *fixture {
 	t.Cleanup(func() { _ = s.Close() })
 	f := &fixture{t: t, store: s}
 	f.Guard = New(Config{
+		FS: opts.FS, LeasedKeyMemory: func() int64 { return 0 },
 		Store: s, Quota: func() int64 { return quota }, Logger: slog.New(slog.DiscardHandler),
 		Autopilot: func() bool { return false }, MayCompact: func() bool { return true },
 		HasRetention: func() bool { return false },
@@ -57,16 +60,61 @@ func newFixture(t *testing.T) *fixture {
 			return nil
 		},
 	})
+	s.Observe(observer{f})
+	f.Open()
 	return f
+}
+
+// observer passes the changes of the store to the fixture's current guard.
+type observer struct{ f *fixture }
+
+func (observer) Recording() bool                   { return false }
+func (observer) Applied(int64, []mvcc.Event, bool) {}
+func (observer) Installed(int64)                   {}
+func (o observer) Resized(r mvcc.Resize)           { o.f.Resized(r) }
+
+// tick runs the periodic tasks.
+func (f *fixture) tick() {
+	f.scanIfDue(f.t.Context())
+	f.refresh(f.t.Context())
+}
+
+// restart replaces the guard, as after a crash.
+func (f *fixture) restart() {
+	f.Guard = New(f.Config)
+	f.Open()
+}
+
+// finding returns the code and the detail of the only finding, or "".
+func (f *fixture) finding() string {
+	for _, o := range f.Observe() {
+		return fmt.Sprint(o.Code, ": ", o.Detail)
+	}
+	return ""
+}
+
+func (f *fixture) expectFinding(code health.Code, detail string) {
+	f.t.Helper()
+	if got := f.finding(); !strings.HasPrefix(got, fmt.Sprint(code, ": ", detail)) {
+		f.t.Errorf("got the finding %q, want %s: %s", got, code, detail)
+	}
+}
+
+// hold creates objects that take a percentage of the quota.
+func (f *fixture) hold(resource string, percent int) {
+	for i := range quota * percent / 100 / (16 << 10) {
+		f.mustPut(fmt.Sprint(resource, i), kib(16))
+	}
 }
 
 func newKubernetes(t *testing.T) *fixture {
 	f := newFixture(t)
 	f.mustPut("prioritylevelconfigurations/catch-all", "")
+	f.tick()
 	return f
 }
 
-// withKubernetes runs a subtest with a fake clock, because a write may wait for watchGrace.
+// withKubernetes runs a subtest with a fake clock, because a write may wait for space.WatchGrace.
 func withKubernetes(t *testing.T, name string, test func(*testing.T, *fixture)) {
 	t.Run(name, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) { test(t, newKubernetes(t)) })
@@ -88,7 +136,10 @@ func (f *fixture) put(key, value string) error {
 }
 
 func (f *fixture) putKey(ctx context.Context, key, value string) error {
-	req := &pb.PutRequest{Key: []byte(key), Value: []byte(value)}
+	return f.write(ctx, &pb.PutRequest{Key: []byte(key), Value: []byte(value)})
+}
+
+func (f *fixture) write(ctx context.Context, req *pb.PutRequest) error {
 	cost := command.Cost(req)
 	if !f.TryReserve(cost) {
 		if err := f.Reserve(ctx, req, cost); err != nil {
@@ -151,14 +202,9 @@ func TestOnlyTheFloodIsRejected(t *testing.T) {
 				f.mustPut(fmt.Sprint("a.io/runs/", i), kib(16))
 			}
 			f.flood(1, kib(8), reports)
-			if f.store.CompactRevision() > 0 {
-				f.t.Error("the flood was compacted")
-			}
 		},
-		"beside more pods": func(f *fixture) {
-			for i := range 150 {
-				f.mustPut(fmt.Sprint("pods/large/", i), kib(16))
-			}
+		"beside far more Secrets": func(f *fixture) {
+			f.hold("secrets/helm/", 88)
 			f.flood(unlimited, kib(8), reports)
 		},
 	} {
@@ -173,8 +219,8 @@ func TestOnlyTheFloodIsRejected(t *testing.T) {
 			for _, key := range []string{"pods/a/b", "events/a/b", "secrets/a/b", "no-resource"} {
 				f.mustPut(key, kib(2))
 			}
-			for range 600 { // their history alone would exceed the quota
-				f.mustPut(lease, kib(1))
+			if err := f.renew(); err != nil {
+				t.Errorf("a renewal at %d%%: %v", f.usedPercent(), err)
 			}
 		})
 	}
@@ -188,7 +234,7 @@ func TestAllObjectsOfAFloodCanBeMarkedAndDeleted(t *testing.T) {
 		withKubernetes(t, name, func(t *testing.T, f *fixture) {
 			f.flood(1000, kib(16), reports)
 			if f.put(reports+"new", start+kib(16)) == nil ||
-				f.put(reports+"0", start+kib(32)) == nil {
+				f.put(reports+"0", start+kib(48)) == nil {
 				t.Errorf("%s: growth was taken for a deletion", start)
 			}
 			objects := f.Resources()[0].Objects
@@ -200,7 +246,7 @@ func TestAllObjectsOfAFloodCanBeMarkedAndDeleted(t *testing.T) {
 			}
 			f.apply(&pb.CompactionRequest{Revision: f.store.Revision()})
 			f.mustPut(reports+"new", kib(16))
-			f.refresh(t.Context())
+			f.tick()
 			if got := f.Observe(); got != nil {
 				t.Errorf("findings after the cleanup: %v", got)
 			}
@@ -219,8 +265,8 @@ func TestFinalizerCanBeRemovedAfterOtherStepsAreRejected(t *testing.T) {
 			for f.put(fmt.Sprint(reports, objects), marked) == nil {
 				objects++
 			}
-			if f.usedPercent() < cleanupLimit-1 {
-				t.Fatalf("%s: %d objects were marked at %d%%", start, objects, f.usedPercent())
+			if marks := objects * (len(marked) - 4<<10); marks < quota*floodPercent/100*9/10 {
+				t.Fatalf("%s: only %d objects were marked", start, objects)
 			}
 			for i := range objects {
 				f.mustPut(fmt.Sprint(reports, i), marked[:len(marked)-20])
@@ -230,74 +276,255 @@ func TestFinalizerCanBeRemovedAfterOtherStepsAreRejected(t *testing.T) {
 	}
 }
 
-// objectEncoders return an object with some finalizers, and some other bytes.
-var objectEncoders = map[string]func(finalizers, otherBytes int) string{
-	"JSON": func(finalizers, otherBytes int) string {
-		return `{"metadata":{"finalizers":[` + strings.Repeat(`"a.io/b",`, finalizers) +
-			`]},"a":"` + strings.Repeat("x", otherBytes) + `"}`
-	},
-	"protobuf": func(finalizers, otherBytes int) string {
-		field := func(number protowire.Number, value string) string {
-			tag := protowire.AppendTag(nil, number, protowire.BytesType)
-			return string(protowire.AppendString(tag, value))
-		}
-		metadata := field(1, "name") + strings.Repeat(field(14, "a.io/b"), finalizers)
-		return "k8s\x00" + field(2, field(1, metadata)+field(2, strings.Repeat("x", otherBytes)))
-	},
-}
-
+// TestFinalizerCanBeRemovedWithoutATimestamp uses an object that is rewritten rapidly. Its encoding
+// does not matter.
 func TestFinalizerCanBeRemovedWithoutATimestamp(t *testing.T) {
-	for name, encode := range objectEncoders {
-		withKubernetes(t, name, func(t *testing.T, f *fixture) {
-			f.flood(1000, encode(2, 16_000), reports)
-			f.mustPut(reports+"0", encode(1, 16_000))
-			f.mustPut(reports+"0", encode(0, 16_000))
-			if f.put(reports+"1", encode(2, 15_900)) == nil {
-				t.Error("another update was taken for the removal of a finalizer")
-			}
-		})
-	}
-}
-
-func FuzzFinalizerBytes(f *testing.F) {
-	for _, encode := range objectEncoders {
-		f.Add([]byte(encode(2, 10)))
-	}
-	f.Fuzz(func(t *testing.T, object []byte) {
-		if n := finalizerBytes(object); n < 0 || n > len(object) {
-			t.Errorf("%d bytes of finalizers in %q", n, object)
-		}
+	withKubernetes(t, "CBOR", func(t *testing.T, f *fixture) {
+		object := "\xd9\xd9\xf7" + kib(16)
+		f.flood(1, object+"a.io/finalizer", reports)
+		f.mustPut(reports+"0", object)
 	})
 }
 
-// TestEncryptedUpdatesOfAnySizeEnd covers updates that look like the steps of a deletion.
-func TestEncryptedUpdatesOfAnySizeEnd(t *testing.T) {
-	withKubernetes(t, "growing and shrinking", func(t *testing.T, f *fixture) {
+func TestEncryptedUpdatesThatGrowAndShrinkEnd(t *testing.T) {
+	withKubernetes(t, "one object", func(t *testing.T, f *fixture) {
 		object := encrypted + kib(16)
-		f.flood(1000, object, reports)
+		f.flood(1, object, reports)
 		admitted := 0
 		for i := range 100 {
 			if f.put(reports+"0", object+strings.Repeat("x", (i+1)%2*100)) == nil {
 				admitted++
 			}
 		}
-		if admitted < 2*maxGrowingSteps || admitted > 3*maxGrowingSteps {
+		if admitted != 2*floodUpdates {
 			t.Errorf("%d updates were admitted", admitted)
 		}
-		time.Sleep(stepsInterval)
-		f.refresh(t.Context())
+		time.Sleep(period)
+		f.tick()
 		f.mustPut(reports+"0", object+strings.Repeat("x", 100))
 	})
-	for name, objects := range map[string]int{"much history": 3, "many objects": 1000} {
-		withKubernetes(t, name, func(t *testing.T, f *fixture) {
-			object := encrypted + kib(16)
-			f.flood(objects, object, reports)
-			f.flood(3, object, reports)
-			if f.store.CompactRevision() > 0 {
-				t.Error("the flood was compacted")
+}
+
+func TestManyRewrittenObjectsStopIfTheHistoryIsKept(t *testing.T) {
+	withKubernetes(t, "retention", func(t *testing.T, f *fixture) {
+		f.HasRetention = func() bool { return true }
+		f.tick()
+		f.flood(50, kib(8), reports)
+		f.mustPut("secrets/a/b", kib(8))
+		f.expectFinding(health.ResourceRejected, `"reports.example.com" holds`)
+	})
+}
+
+func TestUpdateCountsAreLimited(t *testing.T) {
+	counts := updateCounts{}
+	for i := range maxCountedObjects + 1 {
+		counts.add(fmt.Sprint(i), write{})
+	}
+	if len(counts) > maxCountedObjects {
+		t.Errorf("%d objects are counted", len(counts))
+	}
+}
+
+// TestFloodOverThousandsOfResourcesStopsOnlyCreations covers a flood that has no single resource.
+func TestFloodOverThousandsOfResourcesStopsOnlyCreations(t *testing.T) {
+	withKubernetes(t, "small kinds", func(t *testing.T, f *fixture) {
+		f.mustPut("pods/a/b", kib(3))
+		for i := range renewedLeases {
+			f.mustPut(fmt.Sprint(lease, i), kib(1))
+		}
+		for i := 0; f.put(fmt.Sprintf("a.io/kind%d/%d", i%2000, i), kib(1)) == nil; i++ {
+			if f.usedPercent() > creationLimit {
+				t.Fatal("the flood was not stopped")
 			}
-			f.mustPut(reports+"0", object+strings.Repeat("t", minTimestampBytes))
+		}
+		f.expectFinding(health.ResourceRejected, "no single resource has grown")
+		f.mustPut("masterleases/10.0.0.1", kib(2))
+		f.mustPut("pods/a/b", kib(5))
+		if err := f.renew(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestLeasedKeysShareTheMemory(t *testing.T) {
+	f := newKubernetes(t)
+	const memory = 100 << 10
+	f.LeasedKeyMemory = func() int64 { return memory }
+	f.tick()
+	f.apply(&pb.LeaseGrantRequest{ID: 1, TTL: 3600})
+	putLeased := func(key string) error {
+		return f.write(t.Context(), &pb.PutRequest{Key: []byte(prefix + key), Lease: 1})
+	}
+	var err error
+	for i := 0; err == nil && i < 10_000; i++ {
+		err = putLeased(fmt.Sprint("events/a/", i))
+	}
+	held := f.LeasedKeyBytes()
+	if !errors.Is(err, admission.ErrOutOfMemory) || held < memory*90/100 || held > memory*93/100 {
+		t.Fatalf("%v with %d bytes of leased keys", err, held)
+	}
+	f.expectFinding(health.ResourceRejected, `"events" holds 92% of the memory`)
+	if err := errors.Join(putLeased("events/a/0"), putLeased("masterleases/a")); err != nil {
+		t.Error(err)
+	}
+	f.mustPut("pods/a/b", kib(1))
+
+	held = f.LeasedKeyBytes()
+	f.FS = vfs.NewMem()
+	f.restart()
+	f.tick()
+	if f.LeasedKeyBytes() != held {
+		t.Errorf("a scan found %d bytes of leased keys, want %d", f.LeasedKeyBytes(), held)
+	}
+	f.apply(&pb.LeaseRevokeRequest{ID: 1})
+	if f.LeasedKeyBytes() != 0 {
+		t.Errorf("%d bytes of leased keys are left", f.LeasedKeyBytes())
+	}
+}
+
+func TestRestartKeepsTheFlood(t *testing.T) {
+	withKubernetes(t, "saved", func(t *testing.T, f *fixture) {
+		f.hold("secrets/helm/", 64)
+		f.flood(1000, kib(8), reports)
+		f.tick()
+		f.restart()
+		f.expectFinding(health.ResourceGrowing, `"reports.example.com" holds`)
+		if f.put(reports+"new", kib(8)) == nil {
+			t.Error("the flood was admitted before the first scan")
+		}
+		f.tick()
+		f.mustPut("secrets/a/b", kib(8))
+		f.expectFinding(health.ResourceRejected, `"reports.example.com" holds`)
+	})
+	withKubernetes(t, "corrupt file", func(t *testing.T, f *fixture) {
+		f.hold("secrets/helm/", 64)
+		f.flood(1000, kib(8), reports)
+		if err := durable.Replace(f.FS, fileName, strings.NewReader(`{"ledger":`)); err != nil {
+			t.Fatal(err)
+		}
+		f.restart()
+		f.tick()
+		if got := f.finding(); got != "" {
+			t.Errorf("without evidence: %s", got)
+		}
+		f.flood(1<<30, kib(8), reports+"more-")
+		f.mustPut("secrets/a/b", kib(8))
+		f.expectFinding(health.ResourceRejected, `"reports.example.com" holds`)
+	})
+}
+
+func TestWritesThatASnapshotHidesCountAsGrowth(t *testing.T) {
+	for name, want := range map[string]string{"one": `"reports.example.com"`, "two": ""} {
+		withKubernetes(t, name, func(t *testing.T, f *fixture) {
+			f.hold("secrets/helm/", 30)
+			away := f.Guard
+			f.Guard = New(f.Config)
+			f.FS = vfs.NewMem()
+			f.tick()
+			if name == "two" { // the order of their writes is unknown
+				f.hold("configmaps/a/", 40)
+			}
+			f.flood(1000, kib(8), reports)
+			f.Guard = away
+			f.Installed()
+			f.tick()
+			if got := f.finding(); !strings.Contains(got, want) || (want == "") != (got == "") {
+				t.Errorf("got the finding %q", got)
+			}
 		})
+	}
+}
+
+func TestGrowthIsForgottenOnlyWhileThereIsSpace(t *testing.T) {
+	for percent, isKept := range map[int]bool{80: false, 91: true} {
+		withKubernetes(t, fmt.Sprint(percent), func(t *testing.T, f *fixture) {
+			f.hold("secrets/a/", percent)
+			for range 2 {
+				time.Sleep(ageInterval)
+				f.tick()
+			}
+			if f.ledger.floods(f.ledger.Accounts[prefix+"secrets/"], spacePool) != isKept {
+				t.Errorf("growth: %v", f.ledger.growth)
+			}
+		})
+	}
+}
+
+func FuzzDecodeLedger(f *testing.F) {
+	f.Add(`{"prefixes":{"/r/":true},"ledger":{"capacity":[1000,0],"accounts":{"":{},` +
+		`"/r/pods/":{"objects":1,"held":[99,0],"growth":[99,0]}}}}`)
+	f.Add(`{"ledger":{"accounts":{"":{},"a":null}}}`)
+	f.Fuzz(func(t *testing.T, file string) {
+		saved, err := decodeLedger(strings.NewReader(file))
+		if err != nil {
+			return
+		}
+		l := saved.Ledger
+		l.apply("/r/pods/", mvcc.Resize{Key: "/r/pods/a", New: mvcc.Footprint{Bytes: 100}})
+		if l.growth[spacePool] < 0 {
+			t.Errorf("growth: %v", l.growth)
+		}
+	})
+}
+
+// hangingScan is a store whose scans do not end.
+type hangingScan struct {
+	Store
+	resume chan struct{}
+}
+
+func (s hangingScan) Children(req mvcc.ListRequest) (*mvcc.Listing, error) {
+	if req.Limit > 1 {
+		<-s.resume
+	}
+	return s.Store.Children(req)
+}
+
+func TestNoWriteWaitsForAScan(t *testing.T) {
+	withKubernetes(t, "after a compaction", func(t *testing.T, f *fixture) {
+		resume := make(chan struct{})
+		defer close(resume)
+		f.Store = hangingScan{f.store, resume}
+		f.Installed()
+		go f.scanIfDue(t.Context())
+		synctest.Wait()
+		f.flood(1000, kib(16), reports)
+		f.apply(&pb.CompactionRequest{Revision: f.store.Revision()})
+		if err := f.renew(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// busyScan is a store that is written before each page of a scan.
+type busyScan struct {
+	Store
+	write func()
+}
+
+func (s busyScan) Children(req mvcc.ListRequest) (*mvcc.Listing, error) {
+	s.write()
+	return s.Store.Children(req)
+}
+
+func TestScanIncludesConcurrentWrites(t *testing.T) {
+	f, objects := newKubernetes(t), int64(0)
+	create := func(name string) {
+		objects++
+		f.apply(&pb.PutRequest{Key: fmt.Append(nil, prefix, reports, name, objects)})
+	}
+	for range 3 * pageKeys {
+		create("m")
+	}
+	f.Store = busyScan{f.store, func() {
+		create("a")
+		create("z")
+	}}
+	f.FS = vfs.NewMem()
+	f.restart()
+	f.tick()
+	if got := f.Resources()[0].Objects; got != objects {
+		t.Errorf("counted %d objects, want %d", got, objects)
 	}
 }
 
@@ -371,11 +598,7 @@ func TestKeysWithoutAShare(t *testing.T) {
 
 func TestResourceIsReportedBeforeItIsRejected(t *testing.T) {
 	f := newKubernetes(t)
-	f.refresh(t.Context())
 	f.mustPut(reports+"0", kib(1024))
-	if _, err := f.measureLocked(t.Context()); err != nil {
-		t.Fatal(err)
-	}
 	const want = `"reports.example.com" holds 25% of the quota (1.0 MiB, of which 0 B is ` +
 		"history), and is growing by "
 	got := f.Observe()
@@ -400,23 +623,96 @@ func TestFindingDoesNotBlameAVictim(t *testing.T) {
 	}
 }
 
-func TestResourceNames(t *testing.T) {
-	var p prefixes
-	for _, key := range []string{
-		"/r/a.io/leases/kube-node-lease/a", "/r/prioritylevelconfigurations/catch-all",
-		"/r/secrets/prioritylevelconfigurations/catch-all", "/k.io/b/leases/kube-node-lease/a",
-	} {
-		p = p.discover(key)
+func TestFindingNamesThePrefixIfThereAreSeveral(t *testing.T) {
+	f := newKubernetes(t)
+	f.mustPut("nested/leases/kube-system/a", "")
+	f.flood(1000, kib(16), "nested/pods/a/")
+	f.expectFinding(health.ResourceRejected, `"pods" under "`+prefix+`nested/" holds`)
+	f.mustPut("pods/a/b", kib(2))
+	f.mustPut("nested/secrets/a/b", kib(2))
+}
+
+func TestLayouts(t *testing.T) {
+	const object = "k8s\x00"
+	stored := [][2]string{
+		{"/r/a.io/leases/kube-node-lease/a"}, {"/r/secrets/prioritylevelconfigurations/catch-all"},
+		{"/r/prioritylevelconfigurations/catch-all"}, {"/k.io/b/leases/kube-node-lease/a"},
+		{"/r/nested/configmaps/kube-system/a"}, {"/openshift.io/images/a"},
+		{"/registry/events/a/b"}, {"/split/events/a/b", object}, {"/shop/events/a/b", "{}"},
+		{"/json/pods/a/b", `{"kind":"Pod","apiVersion":"v1"}`},
 	}
+	// A member finds the prefixes in the applied writes, or after a restart in the index.
+	f := newFixture(t)
+	for _, kv := range stored {
+		f.apply(&pb.PutRequest{Key: []byte(kv[0]), Value: []byte(kv[1])})
+	}
+	applied := *f.prefixes.Load()
+	f.restart()
+	f.tick()
 	for key, want := range map[string]string{
 		"/r/pods/a/b": "pods", "/r/minions/a.b": "nodes", "/r/services/specs/a/b": "services",
 		"/r/a.io/leases/a": "leases.a.io", "/r/secrets/a/b": "secrets", "/k.io/b/pods/a": "pods",
-		"/r/": "", "/r/health": "", "/r/a.io/b": "", "/s/pods/a/b": "", "compact_rev_key": "",
-		"/r/" + kib(1) + "/a": "", "/r/a.io/" + kib(1) + "/a": "",
+		"/r/nested/pods/a/b": "pods", "/openshift.io/routes/a/b": "routes",
+		"/registry/events/c/d": "events", "/split/events/c/d": "events", "/json/pods/c/d": "pods",
+		"/shop/events/a/b": "", "/r/": "", "/r/health": "", "/r/a.io/b": "", "/s/pods/a/b": "",
+		"compact_rev_key": "", "/r/" + kib(1) + "/a": "", "/r/a.io/" + kib(1) + "/a": "",
 	} {
-		if r, ok := p.resourceOf(key); r.name() != want || ok != (want != "") {
-			t.Errorf("%s: got %q, want %q", key, r.name(), want)
+		for _, p := range []prefixes{applied, *f.prefixes.Load()} {
+			if r, ok := p.resourceOf(key); r.name() != want || ok != (want != "") {
+				t.Errorf("%s: got %q, want %q", key, r.name(), want)
+			}
 		}
+	}
+}
+
+func TestPrefixEndsWithItsKeysAndTheirHistory(t *testing.T) {
+	f := newKubernetes(t)
+	f.apply(&pb.DeleteRangeRequest{Key: []byte("/"), RangeEnd: []byte("0")})
+	f.restart()
+	f.tick()
+	if len(*f.prefixes.Load()) == 0 {
+		t.Error("a prefix with history was removed")
+	}
+	// The tombstones are history too, and only a compaction at a later revision drops them.
+	f.apply(&pb.PutRequest{Key: []byte("other")})
+	f.apply(&pb.CompactionRequest{Revision: f.store.Revision()})
+	f.restart()
+	f.tick()
+	f.hold(reports, 98)
+}
+
+func TestKeptHistoryIsNotBlamedOnAnOldResource(t *testing.T) {
+	withKubernetes(t, "retention", func(t *testing.T, f *fixture) {
+		f.HasRetention = func() bool { return true }
+		f.hold("secrets/a/", 60)
+		for f.usedPercent() < 93 {
+			f.apply(&pb.PutRequest{Key: []byte(prefix + lease), Value: []byte(kib(8))})
+		}
+		for range 2 {
+			time.Sleep(period)
+			f.tick()
+		}
+		if got := f.finding(); got != "" {
+			t.Errorf("before a rejection: %s", got)
+		}
+		_ = f.put("secrets/a/new", kib(1)) // the finding shows the rejection
+		f.expectFinding(health.ResourceRejected, "history fills the database")
+	})
+}
+
+func TestPrefixesAndAccountsAreLimited(t *testing.T) {
+	p, l := prefixes{}, newLedger()
+	for i := range maxPrefixes {
+		p[fmt.Sprint("/", i, "/")] = true
+	}
+	if _, changed := p.with("/a/", true); changed {
+		t.Error("a further prefix was added")
+	}
+	for i := range maxResources {
+		l.accountOf(fmt.Sprint(i))
+	}
+	if l.accountOf("a") != l.others() {
+		t.Error("a further account was added")
 	}
 }
 
@@ -424,10 +720,11 @@ func FuzzResourceOf(f *testing.F) {
 	f.Add("/r/leases/kube-node-lease/a", "/r/a.io/b/c")
 	f.Add("/leases/kube-node-lease/", "///")
 	f.Fuzz(func(t *testing.T, marker, key string) {
-		p := prefixes(nil).discover(marker)
+		found, isCertain := prefixOf(marker, func(string) bool { return true })
+		p, _ := prefixes(nil).with(found, isCertain)
 		r, ok := p.resourceOf(key)
-		if ok && (!strings.HasPrefix(key, r.keyPrefix) || r.etcdPrefix() != p[0]) {
-			t.Errorf("%q under %q: %+v", key, p, r)
+		if ok && (!strings.HasPrefix(key, r.keyPrefix) || r.etcdPrefix() != found) {
+			t.Errorf("%q under %v: %+v", key, p, r)
 		}
 	})
 }

@@ -12,10 +12,14 @@ import (
 )
 
 const (
-	// A dominant resource is reported once the database holds warnPercent of the quota.
+	// A resource that grows is reported once its pool is warnPercent full.
 	warnPercent = 70
-	// Any resource is reported if it holds forecastPercent of the quota, and its growth would reach
-	// the limit within forecastTime.
+	// A resource still grows if it has added 1/growingFraction of the pool in the last two periods.
+	growingFraction = 10_000
+	// Objects alone hold at least stoppedPercent once a flood of creations has been stopped.
+	stoppedPercent = floodLimit - minHistoryPercent - floodPercent
+	// A resource is reported earlier if it holds forecastPercent of the quota, and its growth would
+	// reach the limit within forecastTime.
 	forecastPercent = 20
 	forecastTime    = time.Hour
 )
@@ -35,81 +39,188 @@ type Resource struct {
 	// them still does not fit.
 	Rejected  uint64 `json:"rejected"`
 	Rejecting bool   `json:"rejecting"`
-
-	isDominant bool
 }
 
-// Resources returns the resources of the last measurement, the largest first. g may be nil.
+// survey is a copy of the ledger, with the state of the store.
+type survey struct {
+	ledger
+	entries []surveyEntry // the largest first
+	// used is what counts toward the limit of a flood in each pool.
+	used      [pools]int64
+	sizeBytes int64
+	// namesPrefix is set if a name alone may be ambiguous.
+	namesPrefix bool
+}
+
+type surveyEntry struct {
+	Resource
+	account    *account
+	etcdPrefix string
+}
+
+func (g *Guard) survey() *survey {
+	if len(*g.prefixes.Load()) == 0 {
+		return new(survey)
+	}
+	g.setCapacity()
+	size, history := g.Store.SizeBytes(), g.Store.HistoryBytes()
+	g.mu.Lock()
+	known := *g.prefixes.Load()
+	s := &survey{ledger: g.ledger.clone(), sizeBytes: size}
+	elapsed := max(time.Since(g.previousPeriodAt), refreshInterval).Seconds()
+	g.mu.Unlock()
+
+	s.used = [pools]int64{spacePool: size, memoryPool: s.held[memoryPool]}
+	if g.Autopilot() { // it lets the history grow on purpose
+		s.used[spacePool] -= max(history-percent(s.Capacity[spacePool], minHistoryPercent), 0)
+	}
+	for keyPrefix, a := range s.Accounts {
+		r, ok := known.resourceOf(keyPrefix)
+		if !ok {
+			continue
+		}
+		s.entries = append(s.entries, surveyEntry{Resource{
+			Name: strings.ToValidUTF8(r.name(), "?"), Prefix: keyPrefix, Objects: max(a.Objects, 0),
+			Bytes: max(a.Held[spacePool], 0) + a.historyBytes, HistoryBytes: a.historyBytes,
+			GrowthBytesPerSecond: float64(a.previous.liveBytes+a.current.liveBytes) / elapsed,
+			Rejected:             a.rejected,
+			Rejecting:            a.rejected > 0 && !g.wouldFit(s, a, history),
+		}, a, r.etcdPrefix()})
+		s.namesPrefix = s.namesPrefix || r.etcdPrefix() != s.entries[0].etcdPrefix
+	}
+	slices.SortFunc(s.entries, func(a, b surveyEntry) int {
+		return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.Prefix, b.Prefix))
+	})
+	return s
+}
+
+// wouldFit decides again about the last rejected write of a resource, and updates its limit.
+func (g *Guard) wouldFit(s *survey, a *account, historyBytes int64) bool {
+	c := &a.lastRejected
+	c.limit = s.limitOf(a, c.write, c.pool)
+	if c.pool == memoryPool {
+		return fits(s.held[memoryPool], c.limit, s.Capacity[memoryPool])
+	}
+	size, quota := s.sizeBytes+c.costBytes, s.Capacity[spacePool]
+	return fits(size, c.limit, quota) || g.compactsFor(*c, size, historyBytes, quota)
+}
+
+// Resources returns the resources, the largest first. g may be nil.
 func (g *Guard) Resources() (all []Resource) {
 	if g == nil {
 		return nil
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.baseline == nil {
-		return nil
+	for _, e := range g.survey().entries {
+		all = append(all, e.Resource)
 	}
-	u, quota, size := g.latest.Load(), g.Quota(), g.Store.SizeBytes()
-	elapsed := max(time.Since(g.baseline.at), measureInterval).Seconds()
-	for r, s := range u.shares {
-		limit, rejected := u.limitOf(r), g.rejections[r]
-		all = append(all, Resource{
-			Name: strings.ToValidUTF8(r.name(), "?"), Prefix: r.keyPrefix, Objects: s.objects,
-			Bytes: s.bytes(), HistoryBytes: s.historyBytes,
-			GrowthBytesPerSecond: float64(s.liveBytes-g.baseline.shares[r].liveBytes) / elapsed,
-			Rejected:             rejected.count,
-			Rejecting: rejected.count > 0 && quota > 0 &&
-				!fits(limit, quota, size+rejected.lastBytes, s.bytes()+rejected.lastBytes),
-			isDominant: limit == dominantLimit,
-		})
-	}
-	slices.SortFunc(all, func(a, b Resource) int {
-		return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.Prefix, b.Prefix))
-	})
 	return all
 }
 
-// Observe reports the resource that fills the database, once writes are rejected or soon will be. g
-// may be nil.
+// Observe reports the resource that fills a pool, once writes are rejected or soon will be. The
+// remedy is to delete objects, so a finding never names a resource that has not grown. g may be
+// nil.
 func (g *Guard) Observe() []health.Observation {
-	all := g.Resources()
-	if len(all) == 0 || g.Quota() < 0 {
+	if g == nil {
 		return nil
 	}
-	quota, size := g.Quota(), g.Store.SizeBytes()
-	if g.Autopilot() { // it lets the history grow on purpose
-		size -= g.Store.HistoryBytes()
-	}
-	if i := slices.IndexFunc(all, func(r Resource) bool { return r.Rejecting }); i >= 0 {
-		// The remedy is to delete objects, so the finding must not blame a victim. A dominant
-		// resource has the lowest limit, so it is rejected too, even if nothing writes it now.
-		detail := all[i].describe(quota)
-		switch cause := slices.IndexFunc(all, func(r Resource) bool { return r.isDominant }); {
-		case cause < 0:
-			detail += "; other keys fill the database, so delete those instead"
-		case !all[i].isDominant:
-			detail = all[cause].describe(quota)
+	s := g.survey()
+	for p := range pools {
+		if slices.ContainsFunc(s.entries, func(e surveyEntry) bool { return e.isRejectedIn(p) }) {
+			return []health.Observation{{Code: health.ResourceRejected, Detail: s.describeCause(p)}}
 		}
-		return []health.Observation{{Code: health.ResourceRejected, Detail: detail}}
 	}
-	for _, r := range all {
-		forecast := size + int64(r.GrowthBytesPerSecond*forecastTime.Seconds())
-		isLarge := r.isDominant && size >= percent(quota, warnPercent)
-		growsFast := r.Bytes >= percent(quota, forecastPercent) && r.GrowthBytesPerSecond > 0 &&
-			forecast >= percent(quota, dominantLimit)
-		if isLarge || growsFast {
-			return []health.Observation{{Code: health.ResourceGrowing, Detail: r.describe(quota)}}
+	for p := range pools {
+		if e := s.suspect(p, s.isFilling); e != nil {
+			return []health.Observation{{Code: health.ResourceGrowing, Detail: s.describe(e, p)}}
 		}
 	}
 	return nil
 }
 
-func (r Resource) describe(quotaBytes int64) string {
-	trend := "not growing"
-	if perMinute := int64(r.GrowthBytesPerSecond * 60); perMinute > 0 {
-		trend = "growing by " + terminal.Size(perMinute) + " per minute"
+func (e *surveyEntry) isRejectedIn(p pool) bool {
+	return e.Rejecting && e.account.lastRejected.pool == p
+}
+
+// suspect returns the resource that has grown most among those that match, or nil.
+func (s *survey) suspect(p pool, matches func(*surveyEntry, pool) bool) (found *surveyEntry) {
+	for i := range s.entries {
+		e := &s.entries[i]
+		if matches(e, p) && (found == nil || e.account.Growth[p] > found.account.Growth[p]) {
+			found = e
+		}
 	}
-	return fmt.Sprintf("%q holds %.0f%% of the quota (%s, of which %s is history), and is %s",
-		r.Name, 100*float64(r.Bytes)/float64(quotaBytes), terminal.Size(r.Bytes),
-		terminal.Size(r.HistoryBytes), trend)
+	return found
+}
+
+// describeCause explains why writes are rejected in a pool.
+func (s *survey) describeCause(p pool) string {
+	isHistory := p == spacePool && s.historyBytes > percent(s.Capacity[p], 100-floodLimit)
+	e := s.suspect(p, func(e *surveyEntry, p pool) bool {
+		c := e.account.lastRejected
+		// History that must be kept also stops the resource that was the last to grow, long ago.
+		isVictim := isHistory && c.write.isCreation() && !s.isGrowing(e.account, p)
+		return e.isRejectedIn(p) && c.limit == floodLimit && !isVictim
+	})
+	if e != nil {
+		return s.describe(e, p)
+	}
+	// The flood has ended or goes to another member, or there is none.
+	grown := s.suspect(p, func(e *surveyEntry, p pool) bool { return s.floods(e.account, p) })
+	switch {
+	case isHistory:
+		return "history fills the database, so compact it instead"
+	case grown != nil:
+		return s.describe(grown, p)
+	case s.floods(s.others(), p):
+		return "other keys fill the database, so delete those instead"
+	}
+	return "no single resource has grown, so raise the limit instead"
+}
+
+func (s *survey) isGrowing(a *account, p pool) bool {
+	grown := a.previous.liveBytes + a.current.liveBytes
+	return s.floods(a, p) && grown > s.Capacity[p]/growingFraction
+}
+
+// isFilling reports whether a resource will soon be rejected in a pool, if it is not already.
+func (s *survey) isFilling(e *surveyEntry, p pool) bool {
+	a, used, capacity := e.account, s.used[p], s.Capacity[p]
+	isGrowing := s.isGrowing(a, p)
+	switch {
+	case capacity <= 0:
+		return false
+	case s.floods(a, p) && s.held[p] >= percent(capacity, stoppedPercent):
+		return true // it grows no more only because it cannot
+	case p == memoryPool:
+		return isGrowing && used >= percent(capacity, warnPercent)
+	case used >= percent(capacity, warnPercent):
+		rewritten := min(a.previous.historyBytes+a.current.historyBytes, a.historyBytes)
+		countsHistory := used == s.sizeBytes
+		return isGrowing || (countsHistory && rewritten >= percent(capacity, forecastPercent))
+	}
+	forecast := used + int64(e.GrowthBytesPerSecond*forecastTime.Seconds())
+	return isGrowing && e.Bytes >= percent(capacity, forecastPercent) &&
+		forecast >= percent(capacity, floodLimit)
+}
+
+func (s *survey) describe(e *surveyEntry, p pool) string {
+	name := fmt.Sprintf("%q", e.Name)
+	if s.namesPrefix {
+		name += fmt.Sprintf(" under %q", e.etcdPrefix)
+	}
+	if p == memoryPool {
+		held := e.account.Held[p]
+		return fmt.Sprintf("%s holds %.0f%% of the memory for keys with a lease (%s), whose limit "+
+			"follows --memory-budget and not the quota",
+			name, 100*float64(held)/float64(s.Capacity[p]), terminal.Size(held))
+	}
+	trend := "has taken the most recent space"
+	if perMinute := int64(e.GrowthBytesPerSecond * 60); perMinute > 0 {
+		trend = "is growing by " + terminal.Size(perMinute) + " per minute"
+	} else if !s.floods(e.account, p) {
+		trend = "is rewritten rapidly"
+	}
+	return fmt.Sprintf("%s holds %.0f%% of the quota (%s, of which %s is history), and %s",
+		name, 100*float64(e.Bytes)/float64(s.Capacity[p]), terminal.Size(e.Bytes),
+		terminal.Size(e.HistoryBytes), trend)
 }

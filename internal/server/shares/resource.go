@@ -1,7 +1,8 @@
 package shares
 
 import (
-	"slices"
+	"bytes"
+	"maps"
 	"strings"
 )
 
@@ -14,9 +15,11 @@ import (
 // not a resource, which limits the names in metrics and findings.
 const maxPathBytes = 253 + 1 + 63
 
-// markers follow the prefix in keys that only Kubernetes has. The API server recreates the first
-// object if it is deleted. The second marker covers a store that holds only the leases.
-var markers = [...]string{"/prioritylevelconfigurations/catch-all", "/leases/kube-node-lease/"}
+// maxPrefixes and maxPrefixBytes limit the prefixes. Keys under further ones have no share.
+const (
+	maxPrefixes    = 4096
+	maxPrefixBytes = 512
+)
 
 // legacyNames has the resources whose path is not their name.
 var legacyNames = map[string]string{
@@ -41,51 +44,99 @@ func (r resource) name() string {
 	return r.path
 }
 
-// isEssential reports whether a cluster must write the resource to keep its workloads running, or
-// to report that it cannot.
-func (r resource) isEssential() bool {
-	switch r.path {
-	case "leases", "masterleases", "minions", "pods", "events":
-		return true
-	}
-	return false
-}
-
 // etcdPrefix returns the API server's prefix, with a trailing slash.
 func (r resource) etcdPrefix() string { return r.keyPrefix[:len(r.keyPrefix)-len(r.path)-1] }
 
-// prefixes holds the prefixes of the API servers, each with a trailing slash. They are sorted, and
-// none starts with another.
-type prefixes []string
+// prefixes holds the prefixes of the API servers, each with a trailing slash. It is immutable. The
+// value is set if the prefix is certain, and so also applies inside another prefix.
+type prefixes map[string]bool
 
-// discover adds the prefix of key if it has a marker. The shorter of two nested prefixes wins,
-// because anyone who can name an object can make its key look like a marker.
-func (p prefixes) discover(key string) prefixes {
-	if !strings.HasPrefix(key, "/") || p.covering(key) != "" {
-		return p
+// prefixOf returns the prefix that a key indicates, or "". isObject reports whether the value under
+// a possible prefix is a Kubernetes object.
+//
+// Anyone who can create an object chooses the last two segments of its key. Only a marker of three
+// segments is therefore certain.
+func prefixOf(key string, isObject func(prefix string) bool) (prefix string, isCertain bool) {
+	if !strings.HasPrefix(key, "/") {
+		return "", false
 	}
-	for _, marker := range markers {
-		if i := strings.Index(key, marker); i >= 0 && len(p) < maxResources {
-			found := key[:i+1]
-			p = slices.DeleteFunc(p, func(old string) bool { return strings.HasPrefix(old, found) })
-			at, _ := slices.BinarySearch(p, found)
-			return slices.Insert(p, at, found)
+	// The last three segments of the key of a namespaced object are PLURAL/NAMESPACE/NAME.
+	rest, name := cutSegment(key)
+	rest, namespace := cutSegment(rest)
+	if namespace == "prioritylevelconfigurations" && name == "catch-all" {
+		return key[:len(rest)+1], false // the API server recreates this object if it is deleted
+	}
+	rest, plural := cutSegment(rest)
+	prefix = key[:len(rest)+1]
+	switch plural {
+	case "leases", "configmaps":
+		if namespace == "kube-system" || namespace == "kube-node-lease" {
+			return prefix, true
+		}
+	case "events", "pods":
+		// --etcd-servers-overrides can give these a store of their own. Other applications use the
+		// same words.
+		if prefix == "/registry/" || isObject(prefix) {
+			return prefix, true
 		}
 	}
-	return p
+	if strings.HasPrefix(key, openShiftPrefix) {
+		return openShiftPrefix, false
+	}
+	return "", false
 }
 
-// covering returns the prefix that key starts with, or "".
-func (p prefixes) covering(key string) string {
-	i, _ := slices.BinarySearch(p, key)
-	if i < len(p) && p[i] == key {
-		return key
-	}
-	if i > 0 && strings.HasPrefix(key, p[i-1]) {
-		return p[i-1]
-	}
-	return ""
+// openShiftPrefix belongs to OpenShift's own API servers, which store none of the markers.
+const openShiftPrefix = "/openshift.io/"
+
+// cutSegment splits a path at its last slash.
+func cutSegment(path string) (rest, last string) {
+	i := strings.LastIndexByte(path, '/')
+	return path[:max(i, 0)], path[i+1:]
 }
+
+// isObject reports whether a value looks like a built-in object: protobuf, encrypted or JSON.
+func isObject(value []byte) bool {
+	head := value[:min(len(value), 64)]
+	return bytes.HasPrefix(head, []byte("k8s\x00")) || bytes.HasPrefix(head, []byte("k8s:enc:")) ||
+		bytes.Contains(head, []byte(`"apiVersion":"v1"`))
+}
+
+// with returns the prefixes including a result of prefixOf, and whether they differ from p.
+func (p prefixes) with(prefix string, isCertain bool) (_ prefixes, changed bool) {
+	wasCertain, known := p[prefix]
+	if prefix == "" || len(prefix) > maxPrefixBytes || wasCertain || (known && !isCertain) {
+		return p, false
+	}
+	if !known && (len(p) >= maxPrefixes || (!isCertain && p.covering(prefix) != "")) {
+		return p, false
+	}
+	next := prefixes{}
+	maps.Copy(next, p)
+	next[strings.Clone(prefix)] = isCertain
+	return next, true
+}
+
+// covering returns the innermost prefix that applies to key, or "".
+func (p prefixes) covering(key string) (found string) {
+	if len(p) == 0 {
+		return ""
+	}
+	for i := range min(len(key), maxPrefixBytes) {
+		if key[i] != '/' {
+			continue
+		}
+		isCertain, known := p[key[:i+1]]
+		if known && (found == "" || (isCertain && !isGroup(key[len(found):i]))) {
+			found = key[:i+1]
+		}
+	}
+	return found
+}
+
+// isGroup reports whether a path is one segment that can be an API group. A custom resource may
+// have the plural of a marker, which must not turn its group into a prefix.
+func isGroup(path string) bool { return strings.Contains(path, ".") && !strings.Contains(path, "/") }
 
 // resourceOf returns the resource of a key. ok is false if the key is not a Kubernetes object.
 func (p prefixes) resourceOf(key string) (_ resource, ok bool) {
@@ -95,7 +146,7 @@ func (p prefixes) resourceOf(key string) (_ resource, ok bool) {
 		return resource{}, false
 	}
 	end := len(prefix) + len(path)
-	if path == "services" || strings.Contains(path, ".") {
+	if path == "services" || isGroup(path) {
 		plural, _, ok := strings.Cut(rest, "/")
 		if !ok {
 			return resource{}, false

@@ -14,8 +14,8 @@ import (
 // The cluster version is the highest minor version that every member supports. The leader polls the
 // members and proposes the lowest of their versions, and the state machine accepts only increases.
 // The version therefore rises automatically at the end of a rolling upgrade and never falls. A
-// member that does not support the cluster version refuses to start. A cluster
-// that was migrated from an older etcd is an exception; see package migrator.
+// member that does not support the cluster version refuses to start. A cluster that imitates an
+// older etcd is an exception; see package migrator.
 
 // minClusterVersion is the version of a new cluster until all members have reported theirs.
 var minClusterVersion = store.Version{Major: 3}
@@ -72,11 +72,11 @@ func (c *Coordinator) RaiseClusterVersion(ctx context.Context) {
 	})
 	switch {
 	case err == nil:
-		c.Local.Logger.Info("updated the cluster version", "from", have.String(), "to",
-			want.String())
+		c.Local.Logger.Info("updated the cluster version", "from", have.Release().String(), "to",
+			want.Release().String())
 	case ctx.Err() == nil && !errors.Is(err, replica.ErrStopped):
-		c.Local.Logger.Warn("failed to update the cluster version; retrying", "to", want.String(),
-			"error", err)
+		c.Local.Logger.Warn("failed to update the cluster version; retrying",
+			"to", want.Release().String(), "error", err)
 	}
 }
 

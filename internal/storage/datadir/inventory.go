@@ -21,6 +21,8 @@ type OldCopy struct {
 	// Replaced is set if other data was chosen over this copy, by a recovery or in a conflict. It
 	// is not set for a copy that was only moved out of the way, by an operator or by autopilot.
 	Replaced bool
+	// Superseded is set if a later member of the root has served clients from the data directory.
+	Superseded bool
 
 	created time.Time
 }
@@ -29,8 +31,13 @@ type OldCopy struct {
 // recent first. One from "kvorum set-aside --all" also has a ClustersDir, or only that.
 func ListOldCopies(fs vfs.FS, path string) ([]OldCopy, error) {
 	kept, keptErr := listCopies(fs, fs.PathJoin(path, keptDir), "")
+	superseded, supersededErr := readSuperseded(fs, path)
+	for i := range kept {
+		kept[i].Superseded = slices.Contains(superseded, kept[i].Name)
+	}
 	recovered, recoveredErr := listCopies(fs, Home(fs, path), RecoveryCopyPrefix)
-	return sortCopies(append(kept, recovered...)), errors.Join(keptErr, recoveredErr)
+	err := errors.Join(keptErr, supersededErr, recoveredErr)
+	return sortCopies(append(kept, recovered...)), err
 }
 
 // ListFormerCopies returns the copies in the directory of a logical cluster, the most recent first.
@@ -51,7 +58,9 @@ func listCopies(fs vfs.FS, parent, prefix string) (all []OldCopy, err error) {
 		err = errors.Join(err, statErr)
 		if statErr == nil && info.IsDir() {
 			replaced := prefix != "" || strings.HasPrefix(name, ConflictPrefix)
-			all = append(all, OldCopy{name, path, replaced, info.ModTime()})
+			all = append(all, OldCopy{
+				Name: name, Path: path, Replaced: replaced, created: info.ModTime(),
+			})
 		}
 	}
 	if err != nil {

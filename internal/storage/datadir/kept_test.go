@@ -58,9 +58,9 @@ func memberFiles(t *testing.T, walDir string) vfs.FS {
 	return fs
 }
 
-// TestR45KeepSurvivesInterruptions stops Keep after each rename. The old member must never be able
+// TestKeepSurvivesInterruptions stops Keep after each rename. The old member must never be able
 // to start, and a second call must keep every byte.
-func TestR45KeepSurvivesInterruptions(t *testing.T) {
+func TestKeepSurvivesInterruptions(t *testing.T) {
 	for _, walDir := range []string{"", "wal"} {
 		for renames, done := 1, false; !done; renames++ {
 			fs := &renameFS{FS: memberFiles(t, walDir), budget: renames, mount: walDir}

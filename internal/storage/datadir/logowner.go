@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -29,6 +30,24 @@ type logOwner struct {
 	Addresses string `json:"addresses,omitempty"`
 	// UnpairedBoot is the log's boot number from before it had a token, or 0 if that is unknown.
 	UnpairedBoot uint64 `json:"unpairedBoot,omitempty"`
+	// Former lists the log's previous tokens, the oldest first. "" stands for the time without one.
+	Former []string `json:"former,omitempty"`
+}
+
+// maxFormerTokens is the number of starts by which a data directory can be older than its log.
+const maxFormerTokens = 1000
+
+// replaceToken makes token the current one.
+func (o *logOwner) replaceToken(token string) {
+	kept := o.Former[max(0, len(o.Former)+1-maxFormerTokens):]
+	o.Former = append(slices.Clone(kept), o.Token)
+	o.Token = token
+}
+
+// succeeds reports whether the log has had the token of a data directory before.
+func (o *logOwner) succeeds(id Identity) bool {
+	return slices.Contains(o.Former, id.LogToken) ||
+		(id.NextLogToken != "" && slices.Contains(o.Former, id.NextLogToken))
 }
 
 // errCorruptOwner is returned for an ownerFile that cannot be decoded.

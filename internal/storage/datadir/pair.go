@@ -139,6 +139,9 @@ func (p *Pair) observe(fs vfs.FS, hasLog bool) (f pairFacts, err error) {
 			f.token = tokenDiffers
 		}
 	}
+	if f.token == tokenDiffers && p.owner.succeeds(id) {
+		f.token = tokenFormer
+	}
 	f.owner, err = p.owner.locate(fs, p.path, p.logPath)
 	if err != nil || !hasLog || f.token == tokenMatches || id.Member == 0 {
 		return f, err
@@ -195,10 +198,16 @@ func (p Pair) checkPairing() error {
 			"--wal-dir and the disk that is mounted there. %s", p.path, ErrForeignLog, p.logPath,
 			p.logMember.Member, p.logMember.Cluster, copyBoth)
 	case OutOfStep:
+		if !p.owner.succeeds(p.Identity) && len(p.owner.Former) > 0 {
+			return fmt.Errorf("data directory %s: %w: %s is probably an older copy, which lacks "+
+				"this member's last writes and votes: restore the data directory from the same "+
+				"backup, or see \"kvorum member replace --help\". Only if the log is the newer of "+
+				"the two, delete %s", p.path, ErrLogOutOfStep, p.logPath, p.ownerPath)
+		}
 		return fmt.Errorf("data directory %s: %w: a copy of the directory has used %s, or only "+
-			"one of the two was restored: restore both from the same backup or, to apply the "+
-			"log's writes to this directory, delete %s", p.path, ErrLogOutOfStep, p.logPath,
-			p.ownerPath)
+			"one of the two was restored: restore both from the same backup or, if the log is "+
+			"the newer of the two, delete %s to apply its writes to this directory", p.path,
+			ErrLogOutOfStep, p.logPath, p.ownerPath)
 	}
 	return nil
 }
@@ -252,6 +261,9 @@ func (d *Dir) RenewPair(id *Identity, addresses string) (original string, err er
 	if err != nil || p.Pairing == NoLog {
 		return "", err
 	}
+	if p.Pairing == Ahead && p.owner.Addresses != addresses {
+		p.Pairing = OutOfStep // in another container, a copy has the same path
+	}
 	if p.Pairing == Shared && p.owner.Addresses == addresses {
 		original = p.owner.DataDir
 	} else if err := p.CheckWrite(); err != nil {
@@ -288,7 +300,7 @@ func (d *Dir) renewToken(id *Identity, owner logOwner) error {
 	if err := d.writeTokenCopy(next.LogToken, next.NextLogToken); err != nil {
 		return err
 	}
-	owner.Token = next.NextLogToken
+	owner.replaceToken(next.NextLogToken)
 	if err := d.writeOwner(owner); err != nil {
 		return err
 	}

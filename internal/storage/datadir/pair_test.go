@@ -33,6 +33,10 @@ func TestDecisionOnAPair(t *testing.T) {
 		{pairFacts{true, false, tokenMissing, ownerElsewhere}, Shared},
 		{pairFacts{true, false, tokenDiffers, ownerHere}, OutOfStep},
 		{pairFacts{true, false, tokenDiffers, ownerGone}, OutOfStep},
+		{pairFacts{true, false, tokenFormer, ownerHere}, Ahead},
+		{pairFacts{true, false, tokenFormer, ownerGone}, OutOfStep},
+		{pairFacts{true, false, tokenFormer, ownerElsewhere}, OtherOwner},
+		{pairFacts{true, true, tokenFormer, ownerHere}, OtherMember},
 		{pairFacts{true, false, tokenDiffers, ownerElsewhere}, OtherOwner},
 		{pairFacts{true, true, tokenMissing, ownerGone}, OtherMember},
 		{pairFacts{true, true, tokenDiffers, ownerHere}, OtherMember},
@@ -101,7 +105,7 @@ func clone(fs vfs.FS, from, to string) error {
 // dropTokens leaves the identity with which a member of release 0.5.0 runs.
 func dropTokens(id *Identity) { id.LogToken, id.NextLogToken, id.Disk = "", "", "disk" }
 
-// pairSteps are the steps of TestR66LogHasOneOwner.
+// pairSteps are the steps of TestLogHasOneOwner.
 var pairSteps = map[string]func(fs vfs.FS, args []string) error{
 	"start": func(fs vfs.FS, args []string) error {
 		return startOn(fs, args[0], strings.TrimPrefix(args[1], "-"), strings.Join(args[2:], ""))
@@ -164,9 +168,9 @@ var pairSteps = map[string]func(fs vfs.FS, args []string) error{
 	},
 }
 
-// TestR66LogHasOneOwner runs scripts after a member has run in data, with --wal-dir wal. Only the
+// TestLogHasOneOwner runs scripts after a member has run in data, with --wal-dir wal. Only the
 // last step may fail. "start DIR WAL elsewhere" uses other addresses.
-func TestR66LogHasOneOwner(t *testing.T) {
+func TestLogHasOneOwner(t *testing.T) {
 	const kept = "data/.autopilot/set-aside-00010101T000000.000Z"
 	const withoutTokens = "never-paired data wal; "
 	const copied = withoutTokens + "open-log wal/log; cp data d; "
@@ -213,11 +217,10 @@ func TestR66LogHasOneOwner(t *testing.T) {
 		{copyFirst + "rm d; preflight data wal", ErrLogOutOfStep},
 		{copyFirst + "rm d; lock data", ErrLogOutOfStep},
 		{copyFirst + "rm d; rm wal/log/OWNER; start data wal", nil},
-		{copyFirst + "mv data d; start d wal elsewhere", ErrLogOutOfStep}, // as in a container
+		{copyFirst + "mv data d; start d wal", ErrLogOutOfStep}, // as in a container
 		{copied + "start data wal; open-log wal/log; start d wal", ErrForeignLog},
 		{"older-release data; cp data d; start d wal; open-log wal/log; start data wal",
 			ErrForeignLog},
-		{restoredAfterUpgrade + "start data wal", ErrLogOutOfStep},
 
 		// A copy has its own log, and the original is not known.
 		{withoutTokens + "cp data d; cp wal w; lock d w", ErrTwoLogs},
@@ -229,7 +232,12 @@ func TestR66LogHasOneOwner(t *testing.T) {
 		{withoutTokens + "lock data", nil},
 
 		// Only one of the two was restored, or the path has another log.
-		{"cp data d; start data wal; mv d data; start data wal", ErrLogOutOfStep},
+		{"cp data d; start data wal; start data wal; mv d data; start data wal", nil},
+		{"cp data d; start data wal; mv d data; preflight data wal; lock data", nil},
+		{restoredAfterUpgrade + "start data wal", nil},
+		{"cp data d; start data wal elsewhere; mv d data; start data wal", ErrLogOutOfStep},
+		{"cp data d; cp wal w; start data wal; mv data newer; mv d data; mv w wal; " +
+			"start data wal; start data wal; mv newer data; start data wal", ErrLogOutOfStep},
 		{"cp wal w; start data wal; mv w wal; start data wal", ErrLogOutOfStep},
 		{"corrupt wal/log/OWNER; start data wal", ErrLogOutOfStep},
 		{"rm wal; other-member wal/log; read data", ErrForeignLog},
@@ -299,7 +307,7 @@ func afterEachPowerLoss(t *testing.T, fs vfs.FS, change, inspect func(vfs.FS) er
 	}))))
 }
 
-func TestR66PairSurvivesPowerLoss(t *testing.T) {
+func TestPairSurvivesPowerLoss(t *testing.T) {
 	fs := memberFiles(t, "wal")
 	start := func(fs vfs.FS) error { return startOn(fs, "data", "wal", "") }
 	startAfterRollback := func(fs vfs.FS) error {
@@ -347,7 +355,8 @@ func FuzzOwner(f *testing.F) {
 			if err != nil {
 				continue
 			}
-			if again, err := decodeOwner(encodeLine(owner)); again != owner || owner.Token == "" {
+			again, err := decodeOwner(encodeLine(owner))
+			if !slices.Equal(encodeLine(again), encodeLine(owner)) || owner.Token == "" {
 				t.Errorf("%+v became %+v: %v", owner, again, err)
 			}
 		}

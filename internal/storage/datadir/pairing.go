@@ -16,6 +16,9 @@ const (
 	Paired Pairing = "paired"
 	// Moved is a log with this directory's token, whose owner is no longer at its former path.
 	Moved Pairing = "moved"
+	// Ahead is a log that this directory wrote at an earlier start, and that has since been
+	// continued at the same path, as when only the data directory is restored from a backup.
+	Ahead Pairing = "ahead"
 	// Unrecorded is a log of this member where either side lacks a token, as in older releases.
 	Unrecorded Pairing = "unrecorded"
 	// Shared is a log that fits this directory, but whose owner still exists at another path.
@@ -24,14 +27,16 @@ const (
 	OtherOwner Pairing = "other owner"
 	// OtherMember is a log with another member's ID.
 	OtherMember Pairing = "other member"
-	// OutOfStep is a log of this member, but from an earlier or later start than this directory.
+	// OutOfStep is a log of this member that is older than this directory, or that a copy has used.
 	OutOfStep Pairing = "out of step"
 	// NoLog is a location without a log.
 	NoLog Pairing = "no log"
 )
 
 // isOwn reports whether the directory may write to the log.
-func (p Pairing) isOwn() bool { return p == Paired || p == Moved || p == Unrecorded }
+func (p Pairing) isOwn() bool {
+	return p == Paired || p == Moved || p == Ahead || p == Unrecorded
+}
 
 // IsForeign reports whether the log has to stay in place if the directory is given up.
 func (p Pairing) IsForeign() bool { return p == Shared || p == OtherOwner || p == OtherMember }
@@ -43,6 +48,7 @@ const (
 	tokenMissing tokenMatch = iota // on either side
 	tokenMatches
 	tokenDiffers
+	tokenFormer // the directory has a token that the log had before its current one
 )
 
 func (id Identity) compareToken(token string) tokenMatch {
@@ -68,7 +74,7 @@ type pairFacts struct {
 }
 
 func (f pairFacts) decide() Pairing {
-	fits := f.hasLog && !f.otherMember && f.token != tokenDiffers
+	fits := f.hasLog && !f.otherMember && f.token != tokenDiffers && f.token != tokenFormer
 	switch {
 	case f.owner == ownerElsewhere && fits:
 		// This is a copy. The original would apply whatever the copy writes.
@@ -81,8 +87,11 @@ func (f pairFacts) decide() Pairing {
 	case f.otherMember:
 		// Machines usually have their logs at the same path.
 		return OtherMember
-	case f.token == tokenDiffers:
-		// The log has the writes of a copy, or only one of the two was restored from a backup.
+	case f.token == tokenFormer && f.owner == ownerHere:
+		// The log has every later write and vote, so the database catches up as after a crash.
+		return Ahead
+	case f.token == tokenDiffers, f.token == tokenFormer:
+		// The log has the writes of a copy, or was restored from a backup and lacks the member's.
 		return OutOfStep
 	case f.token == tokenMissing:
 		// An older release drops the token whenever it writes the identity, as after a rollback.

@@ -58,6 +58,13 @@ func SetAside(fs vfs.FS, path, walDir string, all bool, now time.Time) (kept str
 	if err != nil {
 		return "", err
 	}
+	superseded, err := readSuperseded(fs, path)
+	if err != nil {
+		return "", err
+	}
+	if hasRoot && slices.Contains(superseded, fs.PathBase(kept)) {
+		kept = "" // a member has run since, so this is no repetition of an interrupted call
+	}
 	clustersInTransit := kept != "" && !absent(fs, fs.PathJoin(kept, ClustersDir+movingSuffix))
 	movesClusters := all && (d.hasClusters() || clustersInTransit)
 	if !hasRoot && !d.mixed && !movesClusters {

@@ -23,6 +23,12 @@ type Features struct {
 	Cluster uint64 `json:"cluster,omitempty"`
 	// Autopilot is set if the cluster has run with autopilot. Releases up to 0.3.0 omit it.
 	Autopilot bool `json:"autopilot,omitempty"`
+	// EtcdRelease is the older etcd that the cluster imitates, such as "3.5.21". Releases up to
+	// 0.6.0 omit and ignore it.
+	EtcdRelease string `json:"etcdRelease,omitempty"`
+	// Revocations has the certificate revocation lists in DER. Releases up to 0.6.0 omit and ignore
+	// it.
+	Revocations [][]byte `json:"revocations,omitempty"`
 	// Witness is nil if the cluster has none. An import never adopts it, but can fence it.
 	Witness *Witness `json:"witness,omitempty"`
 }
@@ -50,11 +56,15 @@ type Attribution struct {
 
 // kvorumBuckets returns Kvorum's own buckets, sorted by name.
 func (s State) kvorumBuckets() []bucket {
-	if s.Features.Level == 0 {
+	features := sorted(bucketKvorum, []pair{{[]byte(kvorumFeatures), mustJSON(s.Features)}})
+	switch {
+	case s.Features.Level == 0 && s.Features.EtcdRelease == "":
 		return nil
+	case s.Features.Level == 0: // a cluster stays at level 0 during its migration
+		return []bucket{features}
 	}
 	return []bucket{
-		sorted(bucketKvorum, []pair{{[]byte(kvorumFeatures), mustJSON(s.Features)}}),
+		features,
 		{bucketAttribution, func(put func(key, value []byte) error) error {
 			var key []byte
 			return s.Attributions(func(a Attribution) error {

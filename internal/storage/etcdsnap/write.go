@@ -77,8 +77,8 @@ type State struct {
 	Auth   *Auth
 	Alarms []*pb.AlarmMember
 
-	// Features and Attributions are written only if Features.Level is not 0. Attributions has the
-	// same contract as Revisions.
+	// Attributions is written only if Features.Level is not 0, and Features also if it names a
+	// release of etcd. Attributions has the same contract as Revisions.
 	Features     Features
 	Attributions func(visit func(Attribution) error) error
 }

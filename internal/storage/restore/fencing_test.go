@@ -28,23 +28,32 @@ func TestWitnessDecidesBetweenRecoveries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, id := t.TempDir(), group.WitnessID(1)
 		must(t, witness.Provider{}.Create(t.Context(), 1, id, dir))
-		for i, c := range []struct {
+		for _, c := range []struct {
+			name string
 			Fencing
 			location string
 			want     error
 		}{
-			{Fencing{By: 1, Exclusive: true}, dir, nil},
-			{Fencing{By: 1, Exclusive: true, WitnessPath: dir}, "", nil},
-			{Fencing{By: 2, Exclusive: true}, dir, witnessctl.ErrFenced},
-			{Fencing{By: 2}, dir, nil},
+			{"the first recovery", Fencing{By: 1, Exclusive: true}, dir, nil},
+			{"its repetition", Fencing{By: 1, Exclusive: true, WitnessPath: dir}, "", nil},
+			{"a rival", Fencing{By: 2, Exclusive: true}, dir, witnessctl.ErrFenced},
+			{"a restore that is not exclusive", Fencing{By: 2}, dir, nil},
 		} {
 			w := Witness{1, &store.WitnessSetting{ID: id, Location: c.location}}
 			c.Provider = witness.Provider{}
 			c.AddWitness(Witness{}, w, w, Witness{1, new(store.WitnessSetting)})
 			err := c.fenceWitnesses(t.Context(), NewPlan())
-			if !errors.Is(err, c.want) || c.By == 1 && !c.WitnessFenced ||
-				c.Witnesses[1].Setting.ID != 0 || !hasOnly(c.describe(), dir) {
-				t.Errorf("recovery %d: %+v fences %q: %v", i, c.Fencing, c.describe(), err)
+			if !errors.Is(err, c.want) {
+				t.Errorf("%s: got %v, want %v", c.name, err, c.want)
+			}
+			if c.By == 1 && !c.WitnessFenced {
+				t.Errorf("%s has not fenced the witness", c.name)
+			}
+			if c.Witnesses[1].Setting.ID != 0 {
+				t.Errorf("%s lists the witness twice", c.name)
+			}
+			if !hasOnly(c.describe(), dir) {
+				t.Errorf("%s announces %q", c.name, c.describe())
 			}
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -141,11 +142,19 @@ func (j *Job) load(ctx context.Context, opts store.Options) (*Loaded, error) {
 	if err == nil && j.Review != nil {
 		err = j.Review(l)
 	}
+	if err != nil && ctx.Err() == nil {
+		err = datadir.Declined{Err: err}
+	}
+	if err == nil {
+		// A restore of an earlier point must not readmit the certificates that were revoked since.
+		lists := slices.Concat(l.Store.Revocations(), l.Outside.Revocations)
+		for _, other := range later {
+			lists = append(lists, other.revocations...)
+		}
+		err = writeRevocations(opts.FS, opts.Dir, lists)
+	}
 	if err == nil {
 		return l, nil
-	}
-	if ctx.Err() == nil {
-		err = datadir.Declined{Err: err}
 	}
 	return nil, errors.Join(err, l.Store.Close())
 }

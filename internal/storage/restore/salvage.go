@@ -48,14 +48,14 @@ func (s Salvage) Load(ctx context.Context, opts store.Options) (*Loaded, error) 
 	if err := cmp.Or(err, pair.CheckRead()); err != nil {
 		return nil, err
 	}
-	found, log := new(store.Salvaged), salvagedLog(logOptions(opts.FS, s.Path, pair.Identity))
+	found, log := new(store.SalvageResult), salvagedLog(logOptions(opts.FS, s.Path, pair.Identity))
 	fromLog := s.Founders != nil && datadir.LacksDatabase(opts.FS, s.Path)
 	if !fromLog {
 		found, err = store.Salvage(ctx, datadir.StatePath(opts.FS, s.Path), opts, s.Progress)
 		fromLog = s.Founders != nil && err == nil && (hasLosses(found) || found.OldMetadata)
 	}
 	if fromLog {
-		found = &store.Salvaged{Files: found.Files}
+		found = &store.SalvageResult{Files: found.Files}
 		if err = opts.FS.RemoveAll(opts.Dir); err == nil {
 			err = store.Create(opts, FirstPosition(s.Founders), s.Founders)
 		}
@@ -89,7 +89,9 @@ func (s Salvage) Load(ctx context.Context, opts store.Options) (*Loaded, error) 
 	return l, nil
 }
 
-func hasLosses(found *store.Salvaged) bool { return found.Uncertain > 0 || len(found.Lost) > 0 }
+func hasLosses(found *store.SalvageResult) bool {
+	return found.Uncertain > 0 || len(found.Lost) > 0
+}
 
 func quoteAll(keys []string) []string {
 	quoted := make([]string, len(keys))

@@ -33,7 +33,7 @@ func (log salvagedLog) apply(
 }
 
 // catchUp applies the entries that the salvaged database lacks, and records what remains uncertain.
-func (log salvagedLog) catchUp(ctx context.Context, l *Loaded, found *store.Salvaged) error {
+func (log salvagedLog) catchUp(ctx context.Context, l *Loaded, found *store.SalvageResult) error {
 	revision, last := l.Store.Revision(), group.Index(math.MaxUint64)
 	before := l.Store.Position().Index
 	if found.OldPosition {
@@ -72,7 +72,7 @@ func (log salvagedLog) catchUp(ctx context.Context, l *Loaded, found *store.Salv
 // still begins at the bootstrap of the cluster. A later part of the log is of no use, because an
 // entry does not record its revision.
 func (log salvagedLog) rebuild(
-	ctx context.Context, opts store.Options, found *store.Salvaged,
+	ctx context.Context, opts store.Options, found *store.SalvageResult,
 ) error {
 	fs, rebuilt := opts.FS, opts
 	rebuilt.Dir += ".rebuilt"

@@ -23,12 +23,14 @@ type Settings struct {
 	Witness Witness
 	// Autopilot is set if the cluster has run with autopilot.
 	Autopilot bool
+	// Revocations has the certificate revocation lists in DER.
+	Revocations [][]byte
 }
 
 func settingsOf(s *store.Store, cluster uint64) Settings {
 	return Settings{
 		s.Auth().Table(), s.Catalog().Records, Witness{cluster, s.MemberTable().Witness},
-		s.Autopilot().HasRun(),
+		s.Autopilot().HasRun(), s.Revocations(),
 	}
 }
 
@@ -41,9 +43,10 @@ type Evidence interface {
 // laterAuth holds the last users and roles of some Evidence.
 type laterAuth struct {
 	auth.Table
-	mayBeOlder bool
-	reached    int64             // a revision of the keys that a Directory has reached, or 0
-	catalog    map[uint64]string // of an Archive
+	mayBeOlder  bool
+	reached     int64             // a revision of the keys that a Directory has reached, or 0
+	catalog     map[uint64]string // of an Archive
+	revocations [][]byte
 }
 
 // reopenedBy is like reopenedAccess, but ignores a copy that is older than restored.
@@ -72,7 +75,9 @@ func (a *Archive) latestAuth(ctx context.Context, opts store.Options) (laterAuth
 		return laterAuth{}, err
 	}
 	settings, err := a.settingsAt(ctx, opts, archive.Mark{})
-	return laterAuth{Table: settings.Auth, catalog: settings.Catalog}, err
+	return laterAuth{
+		Table: settings.Auth, catalog: settings.Catalog, revocations: settings.Revocations,
+	}, err
 }
 
 // CompareWithKept adds the data that was moved aside in a data directory to j.Later.

@@ -112,6 +112,15 @@ func (s *boundedStore) ApplyQuick([]group.Entry, group.Position) (bool, error) {
 
 // Apply implements group.StateMachine.
 func (s *boundedStore) Apply(entries []group.Entry, pos group.Position) error {
+	var sizeBytes int64
+	for _, e := range entries {
+		for _, command := range e.Commands {
+			sizeBytes += int64(len(command))
+		}
+	}
+	if err := s.CheckGrowth(sizeBytes); err != nil {
+		return err
+	}
 	if s.until == 0 {
 		return s.Store.Apply(entries, pos)
 	}

@@ -355,9 +355,9 @@ func TestRPCsAreCounted(t *testing.T) {
 	}
 }
 
-// TestR28ClientVersionsAreBounded sends more than maxClientVersions versions, and one that is not
+// TestClientVersionsAreBounded sends more than maxClientVersions versions, and one that is not
 // valid UTF-8.
-func TestR28ClientVersionsAreBounded(t *testing.T) {
+func TestClientVersionsAreBounded(t *testing.T) {
 	r := newRPCs()
 	for i := range 3 * maxClientVersions {
 		ctx := metadata.NewIncomingContext(t.Context(),

@@ -213,12 +213,21 @@ func (x *method) begin() (t timing) {
 	return t
 }
 
+// codeOf returns the code that the transport sends for a handler's error. A stream that its client
+// has canceled returns the error of its context, which must not count as a failure.
+func codeOf(err error) codes.Code {
+	if err == nil {
+		return codes.OK
+	}
+	if s, ok := status.FromError(err); ok {
+		return s.Code()
+	}
+	return status.FromContextError(err).Code()
+}
+
 // done counts the end of an RPC.
 func (x *method) done(err error, t timing) {
-	code := codes.OK
-	if err != nil {
-		code = status.Code(err)
-	}
+	code := codeOf(err)
 	n := uint64(0)
 	if int(code) < codeCount {
 		n = x.handled[code].Add(1)

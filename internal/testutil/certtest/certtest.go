@@ -37,6 +37,18 @@ type Pair struct {
 // NewAuthority creates a CA and writes its certificate to name.crt in dir.
 func NewAuthority(t testing.TB, dir, name string) *Authority {
 	t.Helper()
+	return newAuthority(t, dir, name, nil)
+}
+
+// NewIntermediate creates a CA below a. Every CA starts with the same serial number, as in
+// OpenSSL's usual recipe.
+func (a *Authority) NewIntermediate(name string) *Authority {
+	a.t.Helper()
+	return newAuthority(a.t, a.dir, name, a)
+}
+
+func newAuthority(t testing.TB, dir, name string, parent *Authority) *Authority {
+	t.Helper()
 	a := &Authority{t: t, dir: dir, next: 100, File: filepath.Join(dir, name+".crt")}
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name},
@@ -48,7 +60,12 @@ func NewAuthority(t testing.TB, dir, name string) *Authority {
 	if a.key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader); err != nil {
 		t.Fatal(err)
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, &a.key.PublicKey, a.key)
+	issuer, key := template, a.key
+	if parent != nil {
+		parent.next++
+		issuer, key, template.SerialNumber = parent.cert, parent.key, big.NewInt(parent.next)
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, issuer, &a.key.PublicKey, key)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,8 @@ import (
 // corePackages run unchanged in the simulator, so their behavior must depend only on their input.
 var corePackages = []string{"replica/core", "replica/group", "replica/raftlog",
 	"internal/raft/driver",
-	"internal/kv/mvcc", "internal/kv/store"}
+	"internal/kv/mvcc", "internal/kv/mvcc/internal/record", "internal/kv/mvcc/internal/index",
+	"internal/kv/mvcc/internal/read", "internal/kv/store"}
 
 // coreForbidden lists, by import path, the names that introduce a clock, randomness or I/O. A nil
 // list forbids the import itself.
@@ -43,6 +44,7 @@ var coreAllowed = map[string]string{
 	"internal/kv/store/prune.go time.Since":     "paces the pruner",
 	"internal/kv/store/prune.go time.NewTicker": "waits for the pruner",
 	"internal/kv/store/prune.go time.After":     "paces the pruner",
+	"internal/kv/store/compactfiles.go select":  "ends the wait for a compaction of Pebble",
 	"internal/kv/store/indexer.go select": "wakes and stops the indexer, which a " +
 		"deterministic store does not run",
 	"internal/kv/store/indexer.go time.Now":   "paces the indexer",
@@ -50,7 +52,7 @@ var coreAllowed = map[string]string{
 	"internal/kv/store/indexer.go time.After": "paces the indexer",
 	"internal/kv/store/upkeep.go select": "wakes and stops the upkeep, which a deterministic " +
 		"store does not run",
-	"internal/kv/store/install.go syscall":        "names EXDEV, an error of the injected disk",
+	"internal/kv/store/keepcorrupt.go syscall":    "names EXDEV, an error of the injected disk",
 	"internal/kv/store/metrics.go go":             "reads sizes, which no applied entry depends on",
 	"internal/kv/store/metrics.go time.AfterFunc": "limits the wait for those sizes",
 	"internal/kv/store/upkeep.go time.After":      "paces the upkeep",

@@ -39,8 +39,8 @@ func TestInvariantsNameTheirTests(t *testing.T) {
 		}
 	}
 	for name := range tests {
-		if regexp.MustCompile(`^TestR\d+([A-Z]\w*)?$`).MatchString(name) && !named[name] {
-			t.Errorf("docs/internals/invariants.md does not name %s", name)
+		if regexp.MustCompile(`^TestR\d`).MatchString(name) {
+			t.Errorf("name %s for what it checks, and list it in invariants.md", name)
 		}
 	}
 	if len(named) < 20 {

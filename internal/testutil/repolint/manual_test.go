@@ -28,11 +28,11 @@ func TestConsoleRoutesAreDocumented(t *testing.T) {
 		}
 	}
 	served := submatches(`= dataPath \+ "([\w/-]+)"`, source.String())
-	_, table, _ := strings.Cut(readFile(t, "docs/reference/console-api.md"), "\n| Endpoint |")
+	_, table, _ := strings.Cut(readFile(t, "docs/internals/console-api.md"), "\n| Endpoint |")
 	table, _, _ = strings.Cut(table, "\n\n")
 	documented := submatches("`([\\w/-]+)\\*?`", table)
 	if len(served) == 0 || !slices.Equal(served, documented) {
-		t.Errorf("the console serves\n%q\nbut docs/reference/console-api.md lists\n%q",
+		t.Errorf("the console serves\n%q\nbut docs/internals/console-api.md lists\n%q",
 			served, documented)
 	}
 }
@@ -46,8 +46,8 @@ func TestAlertsAreDocumented(t *testing.T) {
 	}
 }
 
-// TestREADMEQuotesPublishedResults compares the figures in the README's introduction, which are
-// written by hand, with the table that the benchmark generates.
+// TestREADMEQuotesPublishedResults compares the figures in the README's introduction with the
+// table on the performance page.
 func TestREADMEQuotesPublishedResults(t *testing.T) {
 	const page = "docs/concepts/performance.md"
 	introduction, _, _ := strings.Cut(readFile(t, "README.md"), "\n## ")

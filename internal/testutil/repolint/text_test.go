@@ -34,6 +34,29 @@ func TestNoMachineSpecificPaths(t *testing.T) {
 	}
 }
 
+// citedPage matches the path of a page, and citedTitle a quoted title, which no check could follow.
+var (
+	citedPage  = regexp.MustCompile(`\bdocs/[a-z/-]+\.md`)
+	citedTitle = regexp.MustCompile(`" in the (manual|documentation)`)
+)
+
+func TestMessagesCiteExistingPages(t *testing.T) {
+	for _, f := range goFiles(t) {
+		if f.isTest() {
+			continue
+		}
+		text := readFile(t, f.path)
+		if citedTitle.MatchString(text) {
+			t.Errorf("%s cites a page by its title: use its path", f.path)
+		}
+		for _, page := range citedPage.FindAllString(text, -1) {
+			if _, err := os.Stat(filepath.Join(root, page)); err != nil {
+				t.Errorf("%s cites a missing page: %v", f.path, err)
+			}
+		}
+	}
+}
+
 // link matches [text](target) outside of code.
 var link = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestR29OnePlaceBuildsTLSConfigurations forbids tls.Config literals outside package tlsconfig,
+// TestOnePlaceBuildsTLSConfigurations forbids tls.Config literals outside package tlsconfig,
 // where they could omit a certificate check.
-func TestR29OnePlaceBuildsTLSConfigurations(t *testing.T) {
+func TestOnePlaceBuildsTLSConfigurations(t *testing.T) {
 	for _, f := range goFiles(t) {
 		name, imported := f.imports()["crypto/tls"]
 		if f.isTest() || !imported || f.dir == "internal/util/tlsconfig" {

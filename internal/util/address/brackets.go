@@ -12,6 +12,10 @@ func Hint(text string) string {
 	if right := bracketed(text); right != "" {
 		return ": an IPv6 address must be in brackets: " + right
 	}
+	_, rest, _ := strings.Cut(text, "[")
+	if inside, _, closed := strings.Cut(rest, "]"); closed && !strings.Contains(inside, ":") {
+		return ": only an IPv6 address may be in brackets"
+	}
 	return ""
 }
 

@@ -25,3 +25,9 @@ func TestHintBrackets(t *testing.T) {
 		}
 	}
 }
+
+func TestBracketsAroundAnIPv4AddressAreNamed(t *testing.T) {
+	if got := Hint("https://[10.0.0.1]:2379"); got != ": only an IPv6 address may be in brackets" {
+		t.Errorf("hint %q", got)
+	}
+}

@@ -60,6 +60,18 @@ func (r *Reservation) Use(ctx context.Context, n int64) error {
 	return nil
 }
 
+// Refund undoes a charge of n bytes by Use, after the request has discarded them. The bytes stay
+// reserved, so using them again does not wait.
+func (r *Reservation) Refund(n int64) {
+	if r == nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	// If the request has ended in the meantime, Release has already undone the charge.
+	r.used = max(r.used-n*r.factor, 0)
+}
+
 func (r *Reservation) reserveLocked(ctx context.Context, n int64) error {
 	if n > (max(r.budget.largest(), r.held+r.borrowed)-r.used)/r.factor {
 		return ErrTooLarge

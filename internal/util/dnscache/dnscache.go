@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -119,8 +120,24 @@ func (r *Resolver) runLookup(q query, e *entry, lookups Lookups) {
 	*e = entry{records: records, err: err, at: time.Now()}
 }
 
+// Interceptor decides about a connection to address, which connect opens.
+type Interceptor func(address string, connect func() (net.Conn, error)) (net.Conn, error)
+
+var interceptor atomic.Pointer[Interceptor]
+
+// Intercept passes all later calls of Dial in this process through i. "kvorum up" simulates the
+// network between its members with it.
+func Intercept(i Interceptor) { interceptor.Store(&i) }
+
 // Dial is like d.DialContext, but resolves a TCP address with Default unless d has a Resolver.
 func Dial(ctx context.Context, d *net.Dialer, network, address string) (net.Conn, error) {
+	if i := interceptor.Load(); i != nil {
+		return (*i)(address, func() (net.Conn, error) { return dial(ctx, d, network, address) })
+	}
+	return dial(ctx, d, network, address)
+}
+
+func dial(ctx context.Context, d *net.Dialer, network, address string) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(address)
 	if _, notIP := netip.ParseAddr(host); err != nil || notIP == nil || host == "" ||
 		network != "tcp" || d.Resolver != nil {

@@ -29,6 +29,7 @@ func Replace(fs vfs.FS, path string, w io.WriterTo) error {
 		err = f.Sync()
 	}
 	if err := errors.Join(err, f.Close()); err != nil {
+		_ = fs.Remove(temp) // it may have filled the disk; otherwise the next call replaces it
 		return fmt.Errorf("write %s: %w", temp, err)
 	}
 	return Rename(fs, temp, path)

@@ -89,9 +89,9 @@ func TestMakeDirWithUnsyncableParent(t *testing.T) {
 	}
 }
 
-// TestR4ExistingDirectoriesAreSynced covers directories left unsynced by mkdir -p or by a killed
+// TestExistingDirectoriesAreSynced covers directories left unsynced by mkdir -p or by a killed
 // process.
-func TestR4ExistingDirectoriesAreSynced(t *testing.T) {
+func TestExistingDirectoriesAreSynced(t *testing.T) {
 	for _, path := range []string{"/var/lib/one", "/var/lib/one/new/"} {
 		fs := vfs.NewCrashableMem()
 		err := errors.Join(fs.MkdirAll("/var/lib/one", 0o700), durable.MakeDir(fs, path))

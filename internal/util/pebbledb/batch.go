@@ -8,6 +8,7 @@ import (
 // concurrent use.
 type Batch struct {
 	batch any // a *pebble.Batch
+	space *space
 }
 
 func unwrapBatch(b Batch) *pebble.Batch { return b.batch.(*pebble.Batch) }
@@ -43,7 +44,10 @@ func (b Batch) Len() int { return unwrapBatch(b).Len() }
 func (b Batch) Count() int { return int(unwrapBatch(b).Count()) }
 
 // Commit makes the writes visible. They are durable after the next flush.
-func (b Batch) Commit() error { return unwrapBatch(b).Commit(pebble.NoSync) }
+func (b Batch) Commit() error {
+	b.space.unflushedBytes.Add(int64(b.Len()))
+	return unwrapBatch(b).Commit(pebble.NoSync)
+}
 
 // Reset empties the batch, so that it can be used again, also after Commit.
 func (b Batch) Reset() { unwrapBatch(b).Reset() }

@@ -2,27 +2,51 @@ package pebbledb
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 )
 
+// deniedPause follows a compaction that has lacked disk space.
+const deniedPause = time.Second
+
 // DB is an open database. It is safe for concurrent use.
-type DB struct{ Reader }
+type DB struct {
+	Reader
+	space *space
+}
 
 // Open is like pebble.Open, but replaces the compaction scheduler; see scheduler. compactionEnded,
 // unless nil, is called after each compaction, without Pebble's locks. It delays the next one.
+//
+// A compaction that lacks disk space fails with diskspace.ErrInsufficient, and is retried later.
+// The caller's EventListener must not treat that as a failure of the database.
 func Open(dir string, opts *pebble.Options, compactionEnded func()) (DB, error) {
-	s := newScheduler(compactionEnded)
 	opts = opts.Clone()
+	space := &space{dir: dir}
+	watch(space, opts)
+	s := newScheduler(func() time.Duration {
+		if compactionEnded != nil {
+			compactionEnded()
+		}
+		if space.endCompaction() && !opts.DisableAutomaticCompactions {
+			return deniedPause // Pebble would repeat the compaction at once
+		}
+		return 0
+	})
 	opts.Experimental.CompactionScheduler = s
 	db, err := openWithoutPanic(dir, opts)
 	if err != nil {
 		return DB{}, err
 	}
+	space.awaitDeletions = db.TestOnlyWaitForCleaning // only waits, and has no other form
+	if opts.DisableAutomaticCompactions {
+		space.awaitDeletions() // in a simulation, the free space must not depend on timing
+	}
 	s.passSlot()
-	return DB{Reader{db}}, nil
+	return DB{Reader{db}, space}, nil
 }
 
 // openWithoutPanic returns the storage error with which Pebble panics if it fails to sync the
@@ -43,20 +67,21 @@ func openWithoutPanic(dir string, opts *pebble.Options) (db *pebble.DB, err erro
 func Unwrap(d DB) *pebble.DB { return d.source.(*pebble.DB) }
 
 // NewBatch returns an empty batch.
-func (d DB) NewBatch() Batch { return Batch{Unwrap(d).NewBatch()} }
+func (d DB) NewBatch() Batch { return Batch{Unwrap(d).NewBatch(), d.space} }
 
 // NewBatchWithSize returns an empty batch with space for sizeBytes. Close keeps its memory for a
 // later batch, unless it has grown beyond retainBytes.
 func (d DB) NewBatchWithSize(sizeBytes, retainBytes int) Batch {
 	return Batch{
 		Unwrap(d).NewBatchWithSize(sizeBytes, pebble.WithMaxRetainedSizeBytes(retainBytes)),
+		d.space,
 	}
 }
 
 // NewIndexedBatch returns an empty batch, and a view of the database with that batch's writes.
 func (d DB) NewIndexedBatch() (Batch, Reader) {
 	b := Unwrap(d).NewIndexedBatch()
-	return Batch{b}, Reader{b}
+	return Batch{b, d.space}, Reader{b}
 }
 
 // NewSnapshot returns a view of the current data. The caller must close it.

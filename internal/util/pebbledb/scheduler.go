@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -15,8 +16,9 @@ import (
 // The right to compact is one slot. Open holds it first, and keeps it if it fails. A compaction
 // takes the slot if it is free, and otherwise waits until the holder passes it on.
 type scheduler struct {
-	db    pebble.DBForCompaction // set by Register, before any other call
-	ended func()                 // may be nil
+	db pebble.DBForCompaction // set by Register, before any other call
+	// ended, unless nil, is called after each compaction, and returns the pause before the next.
+	ended func() time.Duration
 
 	// mu is acquired after Pebble's locks, so it must not be held during a call to db.
 	mu      sync.Mutex
@@ -26,7 +28,9 @@ type scheduler struct {
 	offers  sync.WaitGroup // calls to db in progress
 }
 
-func newScheduler(ended func()) *scheduler { return &scheduler{ended: ended, taken: true} }
+func newScheduler(ended func() time.Duration) *scheduler {
+	return &scheduler{ended: ended, taken: true}
+}
 
 // Register implements pebble.CompactionScheduler.
 func (s *scheduler) Register(_ int, db pebble.DBForCompaction) { s.db = db }
@@ -54,8 +58,13 @@ func (s *scheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 
 // Done implements pebble.CompactionGrantHandle.
 func (s *scheduler) Done() {
+	var pause time.Duration
 	if s.ended != nil {
-		s.ended()
+		pause = s.ended()
+	}
+	if pause > 0 {
+		time.AfterFunc(pause, s.passSlot) // sleeping here would delay closing the database
+		return
 	}
 	s.passSlot()
 }

@@ -8,5 +8,5 @@
 // re-executions of this binary, so its main function must call [RunHelper].
 //
 // [RunBounded] is the lightweight variant for short commands that need no terminal and no grace
-// period.
+// period. [SignalContext] and [NotifyHangup] let a command clean up before a signal ends it.
 package procgroup

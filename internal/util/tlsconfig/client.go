@@ -75,6 +75,23 @@ func (o Options) Client() (func() *tls.Config, error) {
 	}, nil
 }
 
+// OnVerified changes a result of Options.Client, so that it reports the chain of a server that has
+// passed all checks.
+func OnVerified(cfg *tls.Config, report func(chain []*x509.Certificate)) *tls.Config {
+	verify := cfg.VerifyConnection
+	if verify == nil { // the server is not verified
+		return cfg
+	}
+	cfg.VerifyConnection = func(state tls.ConnectionState) error {
+		if err := verify(state); err != nil {
+			return err
+		}
+		report(state.PeerCertificates)
+		return nil
+	}
+	return cfg
+}
+
 // FailingClient returns client configurations whose handshakes all fail with err.
 func FailingClient(err error) func() *tls.Config {
 	return func() *tls.Config {

@@ -30,7 +30,7 @@ func TestRewriteOfARevocationList(t *testing.T) {
 		for _, written := range []int{0, len(first) / 2, len(both) - len(second)/2} {
 			certtest.Replace(t, path, both[:written])
 			time.AfterFunc(rewriteTimeout/2, func() { certtest.Replace(t, path, both) })
-			if got, err := list.get(); err != nil || len(got) != 2 {
+			if got, err := list.get(); err != nil || len(got.lists) != 2 {
 				t.Fatalf("after %d bytes: got %v and %v, want both lists", written, got, err)
 			}
 		}
@@ -61,11 +61,11 @@ func TestVersion1RevocationList(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := parseRevocations(der)
+	got, err := ParseEntries(der)
 	if _, found := got["7"]; err != nil || !found {
 		t.Errorf("got %v and %v, want serial 7", got, err)
 	}
-	if _, err := parseRevocations(der[:len(der)-1]); err == nil {
+	if _, err := ParseEntries(der[:len(der)-1]); err == nil {
 		t.Error("a truncated list was accepted")
 	}
 }

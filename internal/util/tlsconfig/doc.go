@@ -12,6 +12,10 @@
 // configuration and runs during the handshake, so no listener can omit one. SharedLists adds
 // revocation lists from other members, and closes the open connections of a revoked certificate.
 //
+// An entry of a list names an issuer and a serial number, or a key; see KeySerial. Of a CA's
+// statements about an entry, the latest holds, so a CA can withdraw its own revocation, and only
+// that, with the reason RemoveFromCRL.
+//
 // The package starts no goroutines. Handshakes are performed by internal/api/portmux, and
 // internal/node decides which addresses use TLS.
 package tlsconfig

@@ -132,6 +132,18 @@ func caPool(path string, log *slog.Logger) *cached[*x509.CertPool] {
 	}
 }
 
+// caList is like caPool, but returns the certificates. The pointer changes whenever the file does.
+func caList(path string) *cached[*[]*x509.Certificate] {
+	return &cached[*[]*x509.Certificate]{
+		paths: []string{path}, log: slog.New(slog.DiscardHandler),
+		parse: func(files [][]byte) (*[]*x509.Certificate, error) {
+			// Keep the previous CAs in the same cases as the listeners.
+			_, err := parseCAs(files[0], x509.NewCertPool())
+			return new(parseCertificates(files[0])), err
+		},
+	}
+}
+
 // caPoolWithSystem is like caPool, but also includes the system's CAs.
 func caPoolWithSystem(path string, log *slog.Logger) *cached[*x509.CertPool] {
 	return &cached[*x509.CertPool]{

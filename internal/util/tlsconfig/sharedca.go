@@ -17,8 +17,8 @@ func (o Options) TrustsClientsOf(other Options) bool {
 	case o.TrustedCAFile == other.TrustedCAFile:
 		return true
 	}
-	theirs := certificatesIn(other.TrustedCAFile)
-	for _, ours := range certificatesIn(o.TrustedCAFile) {
+	theirs := CertificatesIn(other.TrustedCAFile)
+	for _, ours := range CertificatesIn(o.TrustedCAFile) {
 		for _, ca := range theirs { // the same CA, or an intermediate CA below ours
 			if bytes.Equal(ca.RawSubjectPublicKeyInfo, ours.RawSubjectPublicKeyInfo) ||
 				ca.CheckSignatureFrom(ours) == nil {
@@ -29,7 +29,8 @@ func (o Options) TrustsClientsOf(other Options) bool {
 	return false
 }
 
-func certificatesIn(path string) []*x509.Certificate {
+// CertificatesIn returns the valid certificates in a PEM file, and none if it is unreadable.
+func CertificatesIn(path string) []*x509.Certificate {
 	data, _ := readFile(path)
 	return parseCertificates(data)
 }

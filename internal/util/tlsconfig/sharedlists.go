@@ -1,91 +1,89 @@
 package tlsconfig
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
 	"sync"
 )
 
-// ErrNoSignedList is returned, wrapped, by SharedLists.Reload if none of the trusted CAs has signed
-// a list in the shared file.
+// ErrNoSignedList is returned, wrapped, by SharedLists.Reload if no list in the shared file is
+// known to come from a trusted CA, or from an intermediate CA below one.
 var ErrNoSignedList = errors.New("no revocation list in the file is signed by a trusted CA")
 
-// SharedLists holds the revocation lists that the trusted CAs of one kind of port have signed,
-// wherever they came from. Handshakes reject a certificate that any of them revokes, and its open
+// maxUnverifiedBytes limits the lists that AdoptUnverified accumulates.
+const maxUnverifiedBytes = 16 << 20
+
+// SharedLists holds the revocation lists for the trusted CAs of one kind of port, wherever they
+// came from. Handshakes reject a certificate that its CA has revoked in any of them, and its open
 // connections are closed. It is safe for concurrent use.
 //
 // The lists are merged, and not ordered by their numbers. OpenSSL omits the number by default, and
 // a CA that was restored from a backup reuses numbers, and lacks the latest entries. A revocation
-// therefore lasts for as long as the CA that signed it is trusted.
+// therefore lasts until its CA withdraws it, or is no longer trusted.
 type SharedLists struct {
-	log    *slog.Logger
-	cas    *cached[*[]*x509.Certificate]
-	shared *cached[*[][]byte]
-	own    *cached[*[][]byte] // Options.CRLFile, or nil
+	log      *slog.Logger
+	certFile string
+	cas      *cached[*[]*x509.Certificate]
+	shared   *cached[*listFile]
+	own      *cached[*listFile] // Options.CRLFile, or nil
 
 	// reloading is held while the files are read, which may block. It is acquired before mu.
 	reloading sync.Mutex
 
 	mu sync.Mutex
-	// loaded identifies the content of the files that lists reflects.
+	// loaded identifies the content of the files that the following fields reflect.
 	loaded listFiles
-	// Invariant: a CA in loaded has signed each list, and none is redundant; see withList.
-	lists []signedList
-	// revoked is the union of lists. version grows whenever they or the CAs change.
-	revoked serials
-	version uint64
-	// sharedIsSigned is set if the shared file has a list of a trusted CA.
+	// merged has the lists that members exchange. Invariant: none is redundant; see listSet.with.
+	merged listSet
+	// local has the lists of the shared file, some of which may be unfit for merged.
+	local listSet
+	// sharedIsSigned is the opposite of ErrNoSignedList, and flaws is the result of Flaws.
 	sharedIsSigned bool
-	// conns has the certificates of the remote side of each open connection.
-	conns map[*trackedConn][]*x509.Certificate
+	flaws          []string
+	// version grows whenever merged or the CAs change.
+	version uint64
+	// spared is the argument of Spare.
+	spared []*x509.Certificate
+	// conns has the remote side of each open connection.
+	conns map[*trackedConn]Remote
 }
 
 // listFiles is the content of the files. A pointer changes whenever its file does.
 type listFiles struct {
 	cas         *[]*x509.Certificate
-	shared, own *[][]byte
+	shared, own *listFile
 }
 
 // NewSharedLists returns the lists for the CAs of o, to be assigned to Options.Shared. Reload adds
-// those in sharedFile and in Options.CRLFile.
+// those in sharedFile and in Options.CRLFile. All other methods require an earlier Reload.
 func NewSharedLists(o Options, sharedFile string) *SharedLists {
 	s := &SharedLists{
-		log: o.logger(), shared: listFile(sharedFile),
-		conns: make(map[*trackedConn][]*x509.Certificate),
-	}
-	s.cas = &cached[*[]*x509.Certificate]{
-		paths: []string{o.TrustedCAFile}, log: slog.New(slog.DiscardHandler),
-		parse: func(files [][]byte) (*[]*x509.Certificate, error) {
-			// Keep the previous CAs in the same cases as the listeners.
-			_, err := parseCAs(files[0], x509.NewCertPool())
-			return new(parseCertificates(files[0])), err
-		},
+		log: o.logger(), cas: caList(o.TrustedCAFile), shared: cachedListFile(sharedFile),
+		conns: make(map[*trackedConn]Remote),
 	}
 	if o.CRLFile != "" && !IsPipe(o.CRLFile) {
-		s.own = listFile(o.CRLFile)
+		s.own = cachedListFile(o.CRLFile)
+	}
+	if !IsPipe(o.CertFile) {
+		s.certFile = o.CertFile
 	}
 	return s
 }
 
-func listFile(path string) *cached[*[][]byte] {
-	return &cached[*[][]byte]{
+func cachedListFile(path string) *cached[*listFile] {
+	return &cached[*listFile]{
 		paths: []string{path}, log: slog.New(slog.DiscardHandler), strict: true,
-		parse: func(files [][]byte) (*[][]byte, error) {
-			_, err := parseRevocations(files[0])
-			return new(splitLists(files[0])), err
-		},
+		parse: func(files [][]byte) (*listFile, error) { return parseListFile(files[0]) },
 	}
 }
 
 // Reload adopts the lists in the files, and drops those of CAs that are no longer trusted. It is
-// cheap if no file has changed. If the shared file is unusable, Reload returns an error, and the
-// lists that were adopted earlier stay in effect.
+// cheap if no file has changed. If any part of the shared file is unusable, Reload returns an
+// error, and the lists that were adopted earlier stay in effect.
 func (s *SharedLists) Reload() error {
 	revoked, err := s.reload()
 	s.closeAll(revoked)
@@ -104,121 +102,223 @@ func (s *SharedLists) reload() (revoked []*trackedConn, err error) {
 		files.own, _, _ = s.own.poll() // while it is unusable, handshakes fail and report why
 	}
 	files.shared, _, err = s.shared.poll()
+	var ownChain []*x509.Certificate
+	if files != s.loaded { // only this function writes s.loaded
+		ownChain = CertificatesIn(s.certFile)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if files != s.loaded {
-		revoked = s.loadLocked(files)
+		s.loadLocked(files, ownChain)
+		s.version++
+		revoked = s.revokedConnsLocked()
 	}
-	if err == nil && !s.sharedIsSigned {
+	switch {
+	case err != nil:
+	case files.shared.damage != nil:
+		err = fmt.Errorf("%s: %w", s.shared.paths[0], files.shared.damage)
+	case !s.sharedIsSigned:
 		err = fmt.Errorf("%s: %w", s.shared.paths[0], ErrNoSignedList)
 	}
 	return revoked, err
 }
 
 // loadLocked verifies all lists again, because the CAs may have changed.
-func (s *SharedLists) loadLocked(files listFiles) (revoked []*trackedConn) {
-	earlier := s.listsLocked()
-	s.loaded, s.lists, s.sharedIsSigned = files, nil, false
-	s.addLocked(earlier)
+func (s *SharedLists) loadLocked(files listFiles, ownChain []*x509.Certificate) {
+	earlier := s.merged
+	s.loaded, s.merged = files, nil
+	for _, l := range earlier {
+		// The list of a CA that has been removed is not that of an intermediate CA.
+		s.addLocked(l.list, l.signer == nil)
+	}
+	if files.shared == nil { // its earlier lists stay in effect
+		files.shared = &listFile{}
+		for _, l := range s.local {
+			files.shared.lists = append(files.shared.lists, l.list)
+		}
+	}
+	known := slices.Clone(*files.cas)
+	others := slices.Concat(files.shared.certificates, ownChain)
+	for _, c := range others {
+		if c.IsCA {
+			known = append(known, verifiedAgainst(c, others, *files.cas)...)
+		}
+	}
+	s.local, s.flaws, s.sharedIsSigned = nil, nil, false
+	for _, l := range files.shared.lists {
+		s.addLocked(l, true)
+		s.local = append(s.local, heldList{l, l.signerAmong(*files.cas), true})
+		s.sharedIsSigned = s.sharedIsSigned || l.signerAmong(known) != nil
+		s.reviewLocked(l, s.shared.paths[0], known)
+	}
 	if files.own != nil {
-		s.addLocked(*files.own)
+		for _, l := range files.own.lists {
+			s.addLocked(l, true)
+			s.reviewLocked(l, s.own.paths[0], known)
+		}
 	}
-	if files.shared != nil {
-		s.sharedIsSigned = s.addLocked(*files.shared)
+}
+
+// reviewLocked records why a list in a file is not passed on. known has the CAs that may have
+// signed it.
+func (s *SharedLists) reviewLocked(l *list, path string, known []*x509.Certificate) {
+	if flaw := l.flaw(known); flaw != "" {
+		s.flaws = append(s.flaws,
+			fmt.Sprintf("the list of %q in %s %s", l.signed.TBSCertList.Issuer, path, flaw))
 	}
-	return s.enforceLocked()
+}
+
+// addLocked adds a list to s.merged if a trusted CA has signed it or, with orUnverified, if an
+// intermediate CA may have.
+func (s *SharedLists) addLocked(l *list, orUnverified bool) {
+	held := heldList{list: l, signer: l.signerAmong(*s.loaded.cas)}
+	allowsIntermediates := func(ca *x509.Certificate) bool { return !ca.MaxPathLenZero }
+	switch {
+	case held.signer != nil && l.checkValid(held.signer) != nil:
+	case held.signer != nil,
+		orUnverified && l.unsupported == "" &&
+			slices.ContainsFunc(*s.loaded.cas, allowsIntermediates):
+		s.merged = s.merged.with(held)
+	}
 }
 
 // Adopt adds lists in DER from any source. It ignores those that no trusted CA has signed, which
-// another member may hold during a CA rotation. Reload must have been called before.
-func (s *SharedLists) Adopt(lists [][]byte) {
+// another member may hold during a CA rotation.
+func (s *SharedLists) Adopt(lists [][]byte) { s.adopt(lists, false) }
+
+// AdoptUnverified is like Adopt, but also keeps the lists that an intermediate CA may have signed.
+// Each is verified against the chain of a certificate that it names. A forged one therefore has no
+// effect itself, but it can displace a real one, so the source must be trustworthy.
+func (s *SharedLists) AdoptUnverified(lists [][]byte) { s.adopt(lists, true) }
+
+func (s *SharedLists) adopt(lists [][]byte, orUnverified bool) {
 	var revoked []*trackedConn
 	s.mu.Lock()
-	earlier := s.listsLocked()
-	s.addLocked(lists)
-	if !slices.EqualFunc(earlier, s.listsLocked(), bytes.Equal) {
-		revoked = s.enforceLocked()
+	earlier := s.merged
+	for _, der := range lists {
+		if s.merged.has(der) {
+			continue
+		}
+		if l, err := parseList(der); err == nil {
+			s.addLocked(l, orUnverified && s.unverifiedBytesLocked()+len(der) <= maxUnverifiedBytes)
+		}
+	}
+	if !slices.Equal(earlier, s.merged) {
+		s.version++
+		revoked = s.revokedConnsLocked()
 	}
 	s.mu.Unlock()
 	s.closeAll(revoked)
 }
 
-// addLocked reports whether a trusted CA has signed any of the lists.
-func (s *SharedLists) addLocked(lists [][]byte) (anySigned bool) {
-	for _, der := range lists {
-		list, err := verifyList(der, *s.loaded.cas)
-		if err != nil {
-			continue
+func (s *SharedLists) unverifiedBytesLocked() (size int) {
+	for _, l := range s.merged {
+		if l.signer == nil {
+			size += len(l.der)
 		}
-		anySigned = true
-		s.lists = withList(s.lists, list)
 	}
-	return anySigned
+	return size
 }
 
-// enforceLocked puts the lists into effect. It returns the connections that the caller must close.
-func (s *SharedLists) enforceLocked() (revoked []*trackedConn) {
-	s.version++
-	s.revoked = make(serials)
-	for _, list := range s.lists {
-		maps.Copy(s.revoked, list.revoked)
+// Spare admits the given leaf certificates even if they are revoked. It replaces those of an
+// earlier call, whose connections it closes if they are revoked.
+func (s *SharedLists) Spare(leaves []*x509.Certificate) {
+	var revoked []*trackedConn
+	s.mu.Lock()
+	if !slices.EqualFunc(s.spared, leaves, (*x509.Certificate).Equal) {
+		s.spared = leaves
+		revoked = s.revokedConnsLocked()
 	}
-	for conn, certificates := range s.conns {
-		if s.revoked.check(certificates) != nil {
+	s.mu.Unlock()
+	s.closeAll(revoked)
+}
+
+// revokedConnsLocked returns the connections that the caller must close.
+func (s *SharedLists) revokedConnsLocked() (revoked []*trackedConn) {
+	for conn, remote := range s.conns {
+		if s.admitLocked(remote) != nil {
 			revoked = append(revoked, conn)
 		}
 	}
 	return revoked
 }
 
-// Lists returns the lists in DER, which the caller must not modify, and a number that grows
-// whenever they or the trusted CAs change.
-func (s *SharedLists) Lists() (lists [][]byte, version uint64) {
+// admitLocked returns an error if the remote side is revoked and not spared.
+func (s *SharedLists) admitLocked(r Remote) error {
+	if len(r.Presented) > 0 && slices.ContainsFunc(s.spared, r.Presented[0].Equal) {
+		return nil
+	}
+	return s.checkLocked(r)
+}
+
+func (s *SharedLists) checkLocked(r Remote) error {
+	return slices.Concat(s.merged, s.local).check(r.certificates(), r.Verified)
+}
+
+// Revokes reports whether a chain is revoked, even if it is spared. Its leaf comes first.
+func (s *SharedLists) Revokes(chain []*x509.Certificate) bool {
+	if len(chain) == 0 {
+		return false
+	}
+	remote := Remote{chain, verifiedAgainst(chain[0], chain[1:], s.TrustedCAs())}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.listsLocked(), s.version
+	return s.checkLocked(remote) != nil
 }
 
-func (s *SharedLists) listsLocked() (lists [][]byte) {
-	for _, list := range s.lists {
-		lists = append(lists, list.der)
+// Lists returns the lists in DER, which the caller must not modify: those of the trusted CAs, and
+// those that AdoptUnverified would keep. version grows whenever they or the trusted CAs change.
+func (s *SharedLists) Lists() (verified, unverified [][]byte, version uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range s.merged {
+		if l.signer != nil {
+			verified = append(verified, l.der)
+		} else {
+			unverified = append(unverified, l.der)
+		}
 	}
-	return lists
+	return verified, unverified, s.version
 }
 
-// Entries returns the revoked serial numbers in hexadecimal, in no particular order.
+// IsEmpty reports whether no list has an entry.
+func (s *SharedLists) IsEmpty() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	hasEntries := func(l heldList) bool { return len(l.entries) > 0 }
+	return !slices.ContainsFunc(s.merged, hasEntries) && !slices.ContainsFunc(s.local, hasEntries)
+}
+
+// Flaws describes the lists in the files that do not take full effect.
+func (s *SharedLists) Flaws() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.flaws
+}
+
+// Entries returns the serial numbers that the trusted CAs have revoked, in hexadecimal and sorted.
 func (s *SharedLists) Entries() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Collect(maps.Keys(s.revoked))
+	return slices.Concat(s.merged, s.local).revokedSerials()
 }
 
-// TrustedCAs returns the CAs, which the caller must not modify. It requires an earlier Reload.
+// TrustedCAs returns the CAs, which the caller must not modify.
 func (s *SharedLists) TrustedCAs() []*x509.Certificate {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return *s.loaded.cas
 }
 
-// Revokes reports whether a certificate in a PEM file is revoked.
-func (s *SharedLists) Revokes(file []byte) bool {
-	certificates := parseCertificates(file)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.revoked.check(certificates) != nil
-}
-
-// Summary describes the revoked certificates and the trusted CAs. Two members have the same texts
-// if they have the same entries, and the same CAs in the same order. Members of different releases
-// compare the texts, so their format must not change. Reload must have been called before.
+// Summary describes Entries and the trusted CAs. Two members have the same texts if they have the
+// same entries, and the same CAs in the same order. Members of different releases compare the
+// texts, so their format must not change.
 func (s *SharedLists) Summary() (revoked, trusted string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	entries := sha256.Sum256(fmt.Append(nil, slices.Sorted(maps.Keys(s.revoked))))
-	cas := sha256.New()
-	for _, ca := range *s.loaded.cas {
+	entries, cas := s.Entries(), sha256.New()
+	for _, ca := range s.TrustedCAs() {
 		cas.Write(ca.Raw)
 	}
-	return fmt.Sprintf("%d entries with hash %.3x", len(s.revoked), entries),
+	return fmt.Sprintf("%d entries with hash %.3x", len(entries),
+			sha256.Sum256(fmt.Append(nil, entries))),
 		fmt.Sprintf("CAs with hash %.3x", cas.Sum(nil))
 }

@@ -62,7 +62,7 @@ func TestSharedListsAreMerged(t *testing.T) {
 				t.Errorf("%s: the handshake of %s returned %v", when, p.Cert, err)
 			}
 		}
-		if held, _ := server.Shared.Lists(); len(held) != lists {
+		if held, _, _ := server.Shared.Lists(); len(held) != lists {
 			t.Errorf("%s: got %d lists, want %d", when, len(held), lists)
 		}
 	}
@@ -82,7 +82,7 @@ func TestSharedListsAreMerged(t *testing.T) {
 	}
 
 	certtest.Replace(t, ca.File, slices.Concat(mustRead(t, ca.File), mustRead(t, next.File)))
-	next.Revoke("shared.crl", true, z.Serial)
+	next.Revoke("shared.crl", true, KeySerial(leafOf(t, z)))
 	expect("with a second CA", 3, x, y, z)
 	certtest.Replace(t, ca.File, firstBlock(mustRead(t, ca.File)))
 	expect("without the second CA", 2, x, y)
@@ -110,14 +110,14 @@ func TestListsOfACAThatPrunesDoNotAccumulate(t *testing.T) {
 			t.Fatalf("%d of %d entries are in effect", got, len(serials))
 		}
 	}
-	held, version := s.Lists()
+	held, _, version := s.Lists()
 	if len(held) > 2*entries/entriesPerList {
 		t.Errorf("%d lists are held", len(held))
 	}
 
 	// A peer may hold other lists for the same entries. Exchanging them must come to an end.
 	s.Adopt(issued)
-	if _, now := s.Lists(); now != version {
+	if _, _, now := s.Lists(); now != version {
 		t.Error("lists without a new entry were adopted")
 	}
 	peer := loadShared(t, Options{TrustedCAFile: ca.File}, file)
@@ -182,14 +182,17 @@ func TestRevocationClosesOnlyItsConnections(t *testing.T) {
 // FuzzAdopt checks that a list which the CA has not signed revokes nothing.
 func FuzzAdopt(f *testing.F) {
 	dir := f.TempDir()
-	ca, other := certtest.NewAuthority(f, dir, "ca"), certtest.NewAuthority(f, dir, "other")
+	ca, other := certtest.NewAuthority(f, dir, "ca"), certtest.NewAuthority(f, f.TempDir(), "ca")
 	s := loadShared(f, Options{TrustedCAFile: ca.File}, ca.Revoke("shared.crl", true))
-	f.Add(listOf(f, other, big.NewInt(7))[0])
+	client := ca.Issue("client", "client")
+	chain := CertificatesIn(client.Cert)
+	f.Add(listOf(f, other, client.Serial)[0])
 	f.Add(listOf(f, ca)[0])
 	f.Fuzz(func(t *testing.T, der []byte) {
 		s.Adopt([][]byte{der})
-		if len(s.revoked) > 0 {
-			t.Errorf("revoked %v", s.revoked)
+		s.AdoptUnverified([][]byte{der})
+		if len(s.Entries()) > 0 || s.Revokes(chain) {
+			t.Errorf("revoked %v", s.Entries())
 		}
 	})
 }

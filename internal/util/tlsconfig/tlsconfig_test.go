@@ -229,9 +229,9 @@ func TestCallersAddress(t *testing.T) {
 	}
 }
 
-// TestR29RevocationHoldsInEveryConfiguration checks that both servers and clients enforce the
+// TestRevocationHoldsInEveryConfiguration checks that both servers and clients enforce the
 // revocation list.
-func TestR29RevocationHoldsInEveryConfiguration(t *testing.T) {
+func TestRevocationHoldsInEveryConfiguration(t *testing.T) {
 	f := newFixture(t)
 	for _, asPEM := range []bool{false, true} {
 		server := f.mutual()
@@ -499,7 +499,7 @@ func FuzzRevocations(f *testing.F) {
 		f.Add(readSeed(f, ca.Revoke("crl", asPEM, ca.Issue("a", "a").Serial)))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if list, err := parseRevocations(data); err == nil && list == nil {
+		if list, err := parseListFile(data); err == nil && list == nil {
 			t.Error("neither a list nor an error")
 		}
 	})

@@ -2,10 +2,8 @@ package tlsconfig
 
 import (
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"net"
-	"slices"
 )
 
 // Listener returns a listener whose connections are closed once the client's certificate is
@@ -43,21 +41,16 @@ func (s *SharedLists) TrackDialed(conn net.Conn, state tls.ConnectionState) net.
 // admit returns an error if a certificate of the remote side is revoked. Otherwise it tracks conn,
 // unless that is nil. One lock covers both, so that a concurrent revocation misses no connection.
 func (s *SharedLists) admit(conn *trackedConn, state tls.ConnectionState) error {
-	certificates := remoteCertificates(state)
+	remote := RemoteOf(state)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.revoked.check(certificates); err != nil {
+	if err := s.admitLocked(remote); err != nil {
 		return err
 	}
 	if conn != nil && !conn.closed {
-		s.conns[conn] = certificates
+		s.conns[conn] = remote
 	}
 	return nil
-}
-
-// remoteCertificates includes the CA, which the remote side need not have sent.
-func remoteCertificates(state tls.ConnectionState) []*x509.Certificate {
-	return slices.Concat(state.PeerCertificates, slices.Concat(state.VerifiedChains...))
 }
 
 func (s *SharedLists) closeAll(revoked []*trackedConn) {

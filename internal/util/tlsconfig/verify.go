@@ -17,7 +17,8 @@ var errNotAllowed = errors.New("client certificate authentication failed")
 // verifier performs the certificate checks that crypto/tls does not.
 type verifier struct {
 	options Options
-	revoked *cached[serials] // nil without a revocation list
+	revoked *cached[*listFile]            // nil without a revocation list
+	cas     *cached[*[]*x509.Certificate] // nil without a revocation list or a trusted CA file
 }
 
 func newVerifier(o Options) (*verifier, error) {
@@ -26,6 +27,9 @@ func newVerifier(o Options) (*verifier, error) {
 		v.revoked = revocations(o.CRLFile, o.logger())
 		if _, err := v.revoked.get(); err != nil {
 			return nil, fmt.Errorf("revocation list: %w", err)
+		}
+		if o.TrustedCAFile != "" && !IsPipe(o.TrustedCAFile) { // a pipe can be read only once
+			v.cas = caList(o.TrustedCAFile)
 		}
 	}
 	return v, nil
@@ -42,7 +46,7 @@ func (v *verifier) verify(ctx context.Context, state tls.ConnectionState, client
 		if err != nil {
 			return fmt.Errorf("revocation list: %w", err)
 		}
-		if err := revoked.check(remoteCertificates(state)); err != nil {
+		if err := revoked.check(RemoteOf(state), v.trustedCAs()); err != nil {
 			return err
 		}
 	}
@@ -59,6 +63,17 @@ func (v *verifier) verify(ctx context.Context, state tls.ConnectionState, client
 		return nil
 	}
 	return checkAddress(ctx, v.options.resolver(), state.PeerCertificates[0], client.RemoteAddr())
+}
+
+func (v *verifier) trustedCAs() []*x509.Certificate {
+	if v.cas == nil {
+		return nil
+	}
+	cas, _, err := v.cas.poll()
+	if err != nil {
+		return nil
+	}
+	return *cas
 }
 
 // checkAllowed checks a certificate against the allowed names.

@@ -1,6 +1,8 @@
 package explore
 
 import (
+	"slices"
+
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -107,7 +109,8 @@ func (c *chooser) addEvents(id slot, v *view) {
 	add(input{kind: flush}, v.unflushed && !v.corrupt)
 	add(input{kind: compact}, v.floor < v.Applied && serves)
 	// The only voter stops if its state fails. A second failure could leave no copy.
-	add(input{kind: corrupt}, serves && !v.config.IsQuorum(v.ID) && !c.anyCorrupt())
+	survivable := !v.config.IsQuorum(v.ID) && !c.anyCorrupt() && c.peerHasCompacted(v)
+	add(input{kind: corrupt}, serves && survivable)
 
 	for i, other := range c.members() {
 		peer := slot(i + 1)
@@ -121,6 +124,16 @@ func (c *chooser) addEvents(id slot, v *view) {
 		add(input{kind: backfill, peer: peer, n: uint8(other.Committed), term: uint8(other.Term)},
 			ahead && other.Leader == 0 && !v.writing && v.floor <= other.Committed)
 	}
+}
+
+// peerHasCompacted reports whether a peer's disk has the entries that v has only in its state. With
+// an engaged witness, a committed entry can be on one disk alone. If that copy is destroyed, the
+// group must stay unavailable, because any leader would lack the entry.
+func (w *world) peerHasCompacted(v *view) bool {
+	floor := pointAt(v.log, v.floor)
+	return slices.ContainsFunc(w.members(), func(peer *localState) bool {
+		return peer.ID != v.ID && !peer.storedLast.before(floor)
+	})
 }
 
 func (w *world) anyCorrupt() bool {

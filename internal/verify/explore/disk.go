@@ -61,6 +61,7 @@ func (p point) before(q point) bool {
 type storedLog struct {
 	boot       uint64
 	term, vote uint64
+	commit     uint64
 	snapshot   raftlog.Snapshot
 	floor      point // the entry before entries[0]
 	entries    []*raftpb.Entry
@@ -69,8 +70,8 @@ type storedLog struct {
 func (l *storedLog) Append(batches ...raftlog.Batch) error {
 	for _, b := range batches {
 		if b.HardState != nil {
-			// The stored commit index is omitted, because the Core does not use it.
 			l.term, l.vote = b.HardState.GetTerm(), b.HardState.GetVote()
+			l.commit = b.HardState.GetCommit()
 		}
 		if b.Snapshot != nil {
 			l.snapshot = *b.Snapshot
@@ -113,7 +114,7 @@ func (l *storedLog) FirstIndex() (uint64, error) { return uint64(l.floor.index) 
 func (l *storedLog) LastIndex() (uint64, error)  { return uint64(l.last().index), nil }
 
 func (l *storedLog) HardState() *raftpb.HardState {
-	return &raftpb.HardState{Term: new(l.term), Vote: new(l.vote)}
+	return &raftpb.HardState{Term: new(l.term), Vote: new(l.vote), Commit: new(l.commit)}
 }
 
 func (l *storedLog) Term(index uint64) (uint64, error) {

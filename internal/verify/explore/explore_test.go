@@ -14,6 +14,17 @@ import (
 var budget = flag.Int("explore.steps", 0,
 	"deepen each search while it checks at most this many steps (default: one step deep)")
 
+var depth = flag.Uint("explore.depth", 0, "deepen each search to at least this depth")
+
+// publishedBudget is the -explore.steps of "make explore".
+const publishedBudget = 1_500_000
+
+// publishedDepths raises the searches whose mutants lie beyond publishedBudget.
+var publishedDepths = map[string]uint8{
+	"overwrite/pair": 3, "minority/pair": 3, "figure-8-e/deep": 3, "grow/wide": 2,
+	"witness/wide": 3,
+}
+
 // zeros makes Raft draw the shortest election timeout. The search decides who times out first.
 type zeros struct{}
 
@@ -62,7 +73,11 @@ func TestHistories(t *testing.T) {
 			}
 			for _, shape := range shapes {
 				t.Run(shape.name, func(t *testing.T) {
-					r, err := deepen(starts, shape.bounds, *budget)
+					minDepth := uint8(*depth)
+					if *budget >= publishedBudget {
+						minDepth = max(minDepth, publishedDepths[h.name+"/"+shape.name])
+					}
+					r, err := deepen(starts, shape.bounds, *budget, minDepth)
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -87,6 +102,7 @@ func TestEveryOrder(t *testing.T) {
 		{"forwarding", []kind{leaderDown, leaderDown}, 0},
 		{"forwarding", []kind{propose, duplicate}, 40_000},
 		{"forwarding", []kind{propose, read}, 500_000},
+		{"forwarding", []kind{read, propose, read}, 1_000_000},
 		{"forwarding", []kind{propose, corrupt, offer}, 100_000},
 		{"forwarding", []kind{leaderDown, leaderDown, crash}, 1_000_000},
 		{"forwarding", []kind{leaderDown, leaderDown, read}, 1_000_000},

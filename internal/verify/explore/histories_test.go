@@ -41,6 +41,19 @@ const figure8 = `
 	expect 5: leader in term 3, committed 1, applied 1, voters [1 2 3 4 5], terms 1 3
 `
 
+var pairWithWitness = &setup{
+	members: 2,
+	config:  group.Configuration{Voters: ids{1, 2}, Witness: witnessID},
+}
+
+// engagedWitness ends with a leader that counts the witness, because its peer is silent.
+var engagedWitness = `
+	elect 1 2
+	run 0 1 2
+	timer 1
+	run 0 1 2
+` + strings.Repeat("timer 1 \n run 0 1 \n", 4)
+
 var histories = []history{
 	{"forwarding", voters(3), `
 		elect 1 2 3
@@ -52,6 +65,18 @@ var histories = []history{
 		read 3
 		run 1 2 3
 		expect 3: follower in term 2, committed 4, applied 4, voters [1 2 3], terms 1 2 2 2
+	`},
+	{"two-reads", voters(3), `
+		elect 1 2 3
+		run 1 2 3
+		begin
+		read 3
+		deliver 3>1 # the response is in transit during the write
+		propose 1
+		run 1 2
+		read 3
+		run 1 2 3
+		expect 3: follower in term 2, committed 3, applied 3, voters [1 2 3], terms 1 2 2
 	`},
 	{"failover", voters(3), `
 		elect 1 2 3
@@ -155,6 +180,8 @@ var histories = []history{
 		members: 5,
 		config:  group.Configuration{Voters: ids{1, 2, 3}, Learners: ids{4, 5}},
 		changes: []group.Reconfiguration{{Add: ids{4}}, {Add: ids{5}}},
+
+		forgetsCommit: true,
 	}, `
 		elect 1 2 3
 		run 1 2 3 4 5
@@ -209,10 +236,7 @@ var histories = []history{
 		run 2 3
 		expect 3: leader in term 4, committed 5, applied 5, voters [2 3], terms 1 2 2 3 4
 	`},
-	{"witness", &setup{
-		members: 2,
-		config:  group.Configuration{Voters: ids{1, 2}, Witness: witnessID},
-	}, `
+	{"witness", pairWithWitness, `
 		elect 1 2
 		run 0 1 2
 		timer 1
@@ -225,5 +249,26 @@ var histories = []history{
 		elect 2 0
 		run 0 2
 		expect 2: leader in term 3, committed 4, applied 4, voters [1 2], terms 1 2 2 3
+	`},
+	{"witness-missed-write", pairWithWitness, engagedWitness + `
+		propose 1
+		run 0 1 # the entry is beyond the mark in the witness's record
+		begin
+	` + strings.Repeat("lose 1 2 \n timer 2 \n run 0 2 \n", 8) + `
+		expect 1: leader in term 2, committed 3, applied 3
+		expect 2: candidate in term 2, committed 2
+	`},
+	{"witness-unsynced-leader", pairWithWitness, engagedWitness + `
+		timer 1
+		run 0 1 2 # the peer is back, but the witness is not released yet
+		begin
+		propose 1
+		deliver 1>2 MsgApp
+		write 2
+		deliver 2>1 MsgAppResp
+		crash 1
+		lose 1 2
+		elect 1 0
+		expect 1: leader in term 3, committed 1, applied 1, voters [1 2], terms 1 2 3
 	`},
 }

@@ -29,6 +29,9 @@ type setup struct {
 	// singleEntries limits each append message and each apply to one entry. Members then stop at
 	// every index, as they do if entries are large.
 	singleEntries bool
+	// forgetsCommit makes a restart discard the stored commit index, as the driver does with one
+	// that an old release may have written.
+	forgetsCommit bool
 }
 
 // member is one process: the real Core, LogWriter and Applier, and the work that they have pending.
@@ -88,6 +91,9 @@ func newMember(id slot, s *setup) (*member, error) {
 func (m *member) boot() (err error) {
 	m.volatile = volatile{}
 	m.log.boot++
+	if m.setup.forgetsCommit {
+		m.log.commit = 0
+	}
 	m.state.current = m.state.durable
 	m.applier, err = core.NewApplier(group.MemberID(m.id), m.log, m.state)
 	if err != nil {
@@ -105,6 +111,7 @@ func (m *member) boot() (err error) {
 	m.core, err = core.New(core.Config{
 		ID: group.MemberID(m.id), Log: m.log,
 		Position: m.applier.Position(), CurrentPosition: m.applier.Position,
+		Committed:     group.Index(m.log.commit),
 		ElectionTicks: electionTicks, HeartbeatTicks: 1,
 		Pipelining: func() bool { return true }, ConcurrentReads: true,
 		Limits: limits, Logger: slog.New(slog.DiscardHandler),

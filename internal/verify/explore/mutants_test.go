@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/kvorum/kvorum/internal/testutil/sourcepatch"
@@ -57,6 +58,10 @@ var mutants = []struct{ name, search, file, old, new string }{
 		"read-omits-early-commit", "forwarding/wide", "reads.go",
 		"\treturn max(group.Index(committed),",
 		"if BUG { return group.Index(committed) }; return max(group.Index(committed),",
+	},
+	{
+		"read-confirmed-by-earlier-request", "two-reads/pair", "reads.go",
+		"&& read.first <= attempt {", "&& (BUG || read.first <= attempt) {",
 	},
 	{
 		"read-without-quorum", "minority/deep", "reads.go",
@@ -120,12 +125,12 @@ var mutants = []struct{ name, search, file, old, new string }{
 		"\tswitch bs.RaftState {", "if BUG { s.Applied = c.appliedPosition }; switch bs.RaftState {",
 	},
 	{
-		"witness-counts-unsynced", "witness/heal", "witnesslead.go",
+		"witness-counts-unsynced", "witness-unsynced-leader/wide", "witnesslead.go",
 		"if w.counting(c) && recovered {",
 		"if BUG { synced = c.log.last }; if w.counting(c) && recovered {",
 	},
 	{
-		"witness-votes-while-engaged", "witness/heal", "witnessvote.go",
+		"witness-votes-while-engaged", "witness-missed-write/wide", "witnessvote.go",
 		"case !r.Engaged ||", "case BUG || !r.Engaged ||",
 	},
 	{
@@ -151,28 +156,44 @@ func patches() (all []sourcepatch.Patch) {
 
 func TestMutantsApply(t *testing.T) { sourcepatch.Apply(t, moduleRoot, patches()) }
 
-var mutantBudget = flag.Int("explore.mutants", 0,
-	"run TestMutants, with this value of -explore.steps for each mutant")
+var runMutants = flag.Bool("explore.mutants", false, "run TestMutants")
 
-// reported matches the first line of a violation in the output of TestHistories.
-var reported = regexp.MustCompile(`violation: (.*)`)
+// These match the first two lines of a violation in the output of TestHistories. One in the history
+// itself has no depth.
+var (
+	reported      = regexp.MustCompile(`violation: (.*)`)
+	reportedDepth = regexp.MustCompile(`at depth (\d+),`)
+)
 
+// TestMutants requires the published bounds to find each mutant. A control then repeats the search,
+// to the same depth, on the unchanged core. If that fails too, the mutant has shown nothing.
 func TestMutants(t *testing.T) {
-	if *mutantBudget == 0 {
+	if !*runMutants {
 		t.Skip("only with -explore.mutants; see make explore")
 	}
 	binary := sourcepatch.Build(t, moduleRoot, patches())
 	for _, m := range mutants {
 		t.Run(m.name, func(t *testing.T) {
-			cmd := exec.CommandContext(t.Context(), binary, "-test.run=TestHistories/"+m.search,
-				fmt.Sprint("-explore.steps=", *mutantBudget))
-			cmd.Env = append(os.Environ(), sourcepatch.Variable+"="+m.name)
-			out, err := cmd.CombinedOutput()
+			name, shape, _ := strings.Cut(m.search, "/")
+			search := func(mutant, bound string) ([]byte, error) {
+				only := fmt.Sprintf("-test.run=TestHistories/^%s$/%s", name, shape)
+				cmd := exec.CommandContext(t.Context(), binary, only, bound)
+				cmd.Env = append(os.Environ(), sourcepatch.Variable+"="+mutant)
+				return cmd.CombinedOutput()
+			}
+			out, err := search(m.name, fmt.Sprint("-explore.steps=", publishedBudget))
 			found := reported.FindSubmatch(out)
 			if err == nil || found == nil {
 				t.Fatalf("no violation was found (%v):\n%s", err, out)
 			}
-			t.Logf("%.1f CPU seconds: %s", cmd.ProcessState.UserTime().Seconds(), found[1])
+			foundAt := "0"
+			if match := reportedDepth.FindSubmatch(out); match != nil {
+				foundAt = string(match[1])
+			}
+			t.Logf("depth %s: %s", foundAt, found[1])
+			if out, err := search("", "-explore.depth="+foundAt); err != nil {
+				t.Errorf("the search also fails without the mutant (%v):\n%s", err, out)
+			}
 		})
 	}
 }

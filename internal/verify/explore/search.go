@@ -59,11 +59,14 @@ type violation struct {
 	// from is the number of steps of the history that precede steps.
 	from  int
 	steps []choice
+	// depth is the bound on the steps of the search.
+	depth uint8
 }
 
 func (v *violation) Error() string {
 	var text strings.Builder
-	fmt.Fprintf(&text, "%v\nafter %d steps of the history, and then:", v.cause, v.from)
+	fmt.Fprintf(&text, "%v\nat depth %d, after %d steps of the history, and then:", v.cause,
+		v.depth, v.from)
 	for _, c := range v.steps {
 		fmt.Fprintf(&text, "\n\t%s", c)
 	}
@@ -98,16 +101,16 @@ func explore(starts []world, b bounds) (result, error) {
 	before := starts[0].steps
 	for i, w := range starts {
 		if err := s.visit(&w, b, 0); err != nil {
-			return result{}, &violation{cause: err, from: i, steps: s.path}
+			return result{}, &violation{cause: err, from: i, steps: s.path, depth: b.steps}
 		}
 	}
 	return result{depth: b.steps, steps: starts[0].steps - before, healed: len(s.healed)}, nil
 }
 
 // deepen repeats explore with one more step each time, so a violation comes with a shortest
-// execution. It stops before a search that, at the last rate of growth, would check more than
-// budget steps.
-func deepen(starts []world, b bounds, budget int) (result, error) {
+// execution. From minDepth on, it stops before a search that, at the last rate of growth, would
+// check more than budget steps.
+func deepen(starts []world, b bounds, budget int, minDepth uint8) (result, error) {
 	last := result{steps: len(starts)}
 	b.steps = 1
 	if b.heals {
@@ -115,8 +118,12 @@ func deepen(starts []world, b bounds, budget int) (result, error) {
 	}
 	for ; ; b.steps++ {
 		r, err := explore(starts, b)
-		if err != nil || r.steps == last.steps || r.steps*r.steps/last.steps > budget {
+		if err != nil {
 			return r, err
+		}
+		exhausted := r.steps == last.steps || r.steps*r.steps/last.steps > budget
+		if exhausted && r.depth >= minDepth {
+			return r, nil
 		}
 		last = r
 	}

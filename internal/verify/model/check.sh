@@ -44,8 +44,8 @@ holds() {
   printf 'ok    %-22s %d terms, %d entries: %9d states %s\n' "${@:1:3}" "$states" "${4:-}"
 }
 
-# catches TRAP [FLAG]: the trap must violate a property, within bounds for which the protocol
-# holds in every mode.
+# catches TRAP [FLAG]: the trap must violate a property, and holds must have passed with
+# the same bounds and flags.
 catches() {
   search -O0 -DTWO -DTERMS=2 -DENTRIES=2 "-DTRAP=$1" "${@:2}"
   if [ -z "$violated" ]; then
@@ -88,6 +88,7 @@ quick)
 esac
 holds TWO 2 2 -DWIPE
 catches WIPED_IS_EXEMPT -DWIPE
+holds TWO 2 2
 for name in COUNT_UNSYNCED UNKNOWN_IS_ENGAGED READ_UNENGAGED PEER_TAKES_OVER UNCONDITIONAL_WRITE \
   RECREATE ROLLBACK COUNT_WHILE_RELEASING ENGAGE_WITHOUT_WRITE LOW_MARK; do
   catches "$name"
@@ -96,6 +97,7 @@ holds TWO 2 2 -DREVERT_BESIDE_PEER
 catches IGNORE_PEER -DREVERT_BESIDE_PEER
 holds TWO 2 2 -DREVERT_ALONE # includes -DCHECKS
 catches CHECK_KEEPS_MARK -DREVERT_ALONE
+holds TWO 2 2 -DCHECKS
 catches CHECK_ENGAGES -DCHECKS
 catches CHECK_RELEASES -DCHECKS
 

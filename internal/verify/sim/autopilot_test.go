@@ -2,8 +2,8 @@ package sim
 
 import "testing"
 
-// TestR44AutopilotSeeds runs the profile in which autopilot makes most membership changes.
-func TestR44AutopilotSeeds(t *testing.T) {
+// TestAutopilotSeeds runs the profile in which autopilot makes most membership changes.
+func TestAutopilotSeeds(t *testing.T) {
 	o := Options{
 		Seed: *firstSeed, Count: max(*seedCount/100, 3), Mutant: "forgotten-replacement",
 		control: true, KeepGoing: true,

@@ -116,6 +116,8 @@ const (
 	PastReadsRejected
 	FlushesInApply
 	Defragmentations
+	JobsDenied
+	JobsOnNearlyFullDisk
 	Backups
 	WatchJumps
 	SnapshotsOverConflict
@@ -236,6 +238,8 @@ var counterKeys = [counters]string{
 	PastReadsRejected:         "reads rejected for their revision",
 	FlushesInApply:            "flushes in the middle of an apply",
 	Defragmentations:          "defragmentations",
+	JobsDenied:                "jobs denied for lack of disk space",
+	JobsOnNearlyFullDisk:      "jobs run on a nearly full disk",
 	Backups:                   "backups read",
 	WatchJumps:                "watches started at a random revision",
 	SnapshotsOverConflict:     "snapshots installed over a conflicting entry",

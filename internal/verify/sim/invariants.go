@@ -264,6 +264,9 @@ func (l observedLog) Append(batches ...raftlog.Batch) error {
 	}
 	err := l.Log.Append(batches...)
 	l.m.noteReached(l.Log)
+	if err == nil && l.m.captured == nil {
+		l.m.served.synced(batches)
+	}
 	return err
 }
 

@@ -104,8 +104,7 @@ func (k *leaseKeeper) tick() {
 	s := m.driver.Leadership()
 	leads := s.Role == core.Leader && m.driver.Position().Term == s.Term
 	if k.term != 0 && (!leads || s.Term != k.term) {
-		k.expirer.Stop()
-		k.term, k.busy = 0, false
+		k.endTerm(s)
 	}
 	if !leads {
 		return
@@ -128,6 +127,32 @@ func (k *leaseKeeper) tick() {
 	if b := k.expirer.Take(k.Now()); !b.Empty() {
 		k.busy = true
 		k.proposeExpiry(b)
+	}
+}
+
+// endTerm stops the expirer. After a leadership transfer, its deadlines reach every member after a
+// random delay, so they also arrive at the wrong leaders.
+func (k *leaseKeeper) endTerm(now core.Status) {
+	w, h := k.m.w, k.expirer.HandOver(k.Now())
+	transferred := now.Transferred == k.term
+	k.term, k.busy = 0, false
+	if !transferred {
+		return
+	}
+	for _, to := range w.active {
+		to.after(drawMean(w.rng, time.Second), func() {
+			received := h
+			if w.mutant != nil && w.mutant.inheritEarly {
+				received.Leases = slices.Clone(h.Leases)
+				for i := range received.Leases {
+					received.Leases[i].Left = 0
+				}
+			}
+			if to.up && to.leases != nil {
+				// A member that is not the leader rejects the deadlines.
+				_ = to.keeper.expirer.Inherit(to.keeper.Now(), received, electionTimeout)
+			}
+		})
 	}
 }
 

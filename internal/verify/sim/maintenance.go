@@ -2,10 +2,13 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"hash/fnv"
 	"math/rand/v2"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/diskspace"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -23,6 +26,7 @@ func drawMaintenance(rng *rand.Rand, p *profile) {
 		p.opWeights[opCompact] = 1 // otherwise there is nothing to reclaim
 	}
 	p.backups = rng.IntN(2) == 0
+	p.nearlyFull = rng.IntN(2) == 0
 }
 
 // startMaintenance schedules the maintenance of a member that has just started.
@@ -65,7 +69,9 @@ func (m *member) scheduleDefragment() {
 		}
 		w.counts[Defragmentations]++
 		m.maybeArm(4)
-		if err := m.database().Reclaim(context.Background()); err != nil {
+		err := m.runJob(func() error { return m.database().Reclaim(context.Background()) })
+		awaitsBackup := m.backup != nil && errors.Is(err, store.ErrReadsOpen)
+		if err != nil && !awaitsBackup && !diskspace.IsInsufficient(err) {
 			w.fail("member %s failed to defragment its database: %w", m.id, err)
 		}
 	})

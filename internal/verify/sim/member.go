@@ -45,6 +45,7 @@ type member struct {
 	forceNew bool
 	// reached is the highest index that the member's log ever contained.
 	reached uint64
+	served  served
 	// witnessRecord is the copy of the witness's record that the member has saved.
 	witnessRecord group.WitnessRecord
 	// deferred holds the tasks that became due while the member was paused.
@@ -117,7 +118,7 @@ func (m *member) after(delay time.Duration, run func()) {
 func (m *member) start() {
 	m.incarnation++
 	m.mayFail = false
-	err := m.open()
+	err := m.runStep(m.open)
 	if m.captured != nil {
 		m.close()
 		m.crashed(m.captured)
@@ -179,6 +180,7 @@ func (m *member) open() error {
 		return err
 	}
 	m.noteReached(m.log) // includes entries left by a failed append
+	m.served.starting(m)
 	before := m.state.Position().Index
 	cfg := driver.Config{
 		ID: m.id, Log: memberLog{m.wrappedLog(), m.log, m}, StateMachine: observedState{m.state, m},

@@ -80,6 +80,7 @@ func (m *member) poll() {
 	if !m.up || m.captured != nil {
 		return
 	}
+	m.served.check(m)
 	m.collect()
 	wake := func(mailbox <-chan struct{}, due *bool, within time.Duration, run func()) {
 		if *due {
@@ -132,6 +133,7 @@ func (m observer) Stepped(now core.Status, fx *core.Effects) {
 	w.counts[Steps]++
 	w.invariants.stepped(m.member, now)
 	for _, a := range fx.Appends {
+		m.served.appending(m.member, a.Entries())
 		if now.Role == core.Leader {
 			w.invariants.checkAppended(m.member, now.Term, a.Entries())
 		}

@@ -87,6 +87,7 @@ func (m *member) wipe() {
 	}
 	m.halt()
 	m.disk, m.captured = disk.New(disk.Options{LazyRemove: statemachine.RemovedInBackground}), nil
+	m.served = served{}
 	m.joins, m.hasState, m.lost, m.wiped, m.reached = true, false, true, true, 0
 	if mu := w.mutant; mu != nil && mu.rebootstrap && slices.Contains(w.initial, m.id) {
 		m.joins = false

@@ -121,9 +121,9 @@ func TestGrowAndShrink(t *testing.T) {
 	}
 }
 
-// TestR24WipedMember wipes a voter's disk and restarts it as a joining member under its old ID,
+// TestWipedMember wipes a voter's disk and restarts it as a joining member under its old ID,
 // both under the same leader and under a new one.
-func TestR24WipedMember(t *testing.T) {
+func TestWipedMember(t *testing.T) {
 	for _, name := range []string{"same leader", "new leader"} {
 		t.Run(name, func(t *testing.T) {
 			w := membershipWorld(t, 3, StoreReal)
@@ -152,10 +152,10 @@ func TestR24WipedMember(t *testing.T) {
 	}
 }
 
-// TestR24WipedLearnerStaysWiped checks that a wiped learner does not count as a new member if its
+// TestWipedLearnerStaysWiped checks that a wiped learner does not count as a new member if its
 // snapshot shows that it was started before. It will stop, however slow its disk is, and must be
 // removed.
-func TestR24WipedLearnerStaysWiped(t *testing.T) {
+func TestWipedLearnerStaysWiped(t *testing.T) {
 	w := membershipWorld(t, 3, StoreMemory)
 	m := w.members[w.grow(t, 1)[0]-1]
 	for _, known := range []bool{false, true} {
@@ -195,8 +195,9 @@ func TestSnapshotCountsOnceWritten(t *testing.T) {
 	}
 }
 
-// TestR25OneOfTwo sends two changes based on the same configuration to two members at once.
-func TestR25OneOfTwo(t *testing.T) {
+// TestOneOfTwoChangesSucceeds sends two changes based on the same configuration to two members at
+// once.
+func TestOneOfTwoChangesSucceeds(t *testing.T) {
 	w := membershipWorld(t, 3, StoreMemory)
 	spares := w.spares(2)
 	var cs []*change
@@ -218,8 +219,8 @@ func TestR25OneOfTwo(t *testing.T) {
 	}
 }
 
-// TestR24RemovedIDStaysOut tries to add a removed ID again.
-func TestR24RemovedIDStaysOut(t *testing.T) {
+// TestRemovedIDStaysOut tries to add a removed ID again.
+func TestRemovedIDStaysOut(t *testing.T) {
 	w := membershipWorld(t, 3, StoreReal)
 	id := w.grow(t, 1)[0]
 	w.mustChange(t, group.Reconfiguration{Remove: []group.MemberID{id}})
@@ -276,9 +277,9 @@ func TestChangeInvariants(t *testing.T) {
 	}
 }
 
-// TestR24WipedMemberAcknowledgesNothing checks that a wiped member may report an empty log but must
+// TestWipedMemberAcknowledgesNothing checks that a wiped member may report an empty log but must
 // not acknowledge an entry.
-func TestR24WipedMemberAcknowledgesNothing(t *testing.T) {
+func TestWipedMemberAcknowledgesNothing(t *testing.T) {
 	for index, fails := range map[uint64]bool{0: false, 1: true} {
 		w := seededWorldOnce(t)
 		m := w.members[0]

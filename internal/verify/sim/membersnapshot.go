@@ -62,7 +62,11 @@ func (m *member) receiveSnapshot(
 		return
 	}
 	m.maybeArm(4)
-	settled, err := m.driver.ReceiveSnapshot(from, msg, state)
+	var settled <-chan struct{}
+	err := m.runJob(func() (err error) {
+		settled, err = m.driver.ReceiveSnapshot(from, msg, state)
+		return err
+	})
 	if m.captured != nil {
 		m.crashIfCaptured()
 		done(false)

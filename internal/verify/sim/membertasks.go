@@ -72,7 +72,11 @@ func (m *member) apply() {
 		m.after(tickInterval, m.apply)
 		return
 	}
-	some, err := m.applier.Apply()
+	var some bool
+	err := m.runStep(func() (err error) {
+		some, err = m.applier.Apply()
+		return err
+	})
 	if err != nil {
 		m.handleFatal(err)
 		return

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/internal/verify/sim/disk"
 	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/group"
@@ -105,6 +106,7 @@ func newVolume() *volume {
 // runMistakes runs the sequence of one seed. If it fails, the violation lists the steps that are
 // needed to reproduce a failure.
 func runMistakes(seed uint64, o Options) RunResult {
+	assert.Enable()
 	rng := rand.New(rand.NewPCG(seed, 0x6d697374616b6573))
 	members, witness := pick(rng, 1, 2, 2, 3, 3, 3, 5), o.Witness
 	if witness = witness || members == 2; o.Members != 0 {

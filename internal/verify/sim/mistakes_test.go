@@ -36,9 +36,9 @@ func TestRareMistakes(t *testing.T) {
 	}
 }
 
-// TestR61MachineImages replays restores that need the delay of the first election, a backfill of
+// TestMachineImages replays restores that need the delay of the first election, a backfill of
 // entries and one of a snapshot. In the last, the voters do not know that the source is a learner.
-func TestR61MachineImages(t *testing.T) {
+func TestMachineImages(t *testing.T) {
 	for _, seed := range []uint64{186, 178, 42, 518} {
 		for _, v := range mustRun(t, Options{Seed: seed, Count: 1, Mistakes: true}).Violations {
 			t.Errorf("seed %d: %s", v.Seed, v.Violation)

@@ -51,6 +51,7 @@ type mutant struct {
 	forgetInstall bool // watchers miss the changes in an installed snapshot
 	unrenewed     bool // keep-alives are acknowledged but do not renew the lease
 	eagerExpiry   bool // a new leader ignores the remaining TTL of leases
+	inheritEarly  bool // a handover of leases has no remaining times
 	anyConfig     bool // a membership change ignores its expected configuration index
 	anyLearner    bool // a learner is promoted regardless of its lag
 	eagerLeave    bool // a removed member stops as soon as it applies its removal
@@ -180,6 +181,15 @@ var mutants = []*mutant{
 		name: "forgotten-vote", rule: "R7", bug: "the vote is not written to the log", seeds: 2000,
 		tune: tuneForVotes,
 		log:  func(_ *member, l core.Log) core.Log { return votelessLog{l} },
+	},
+	{
+		name: "empty-handover", rule: "R20", seeds: 1000, inheritEarly: true,
+		bug: "a leader that transfers its leadership hands over no remaining time for the leases",
+	},
+	{
+		name: "forgotten-commit", rule: "R39", seeds: 60,
+		bug: "a restarted member serves its last flushed state until it has a leader",
+		log: func(_ *member, l core.Log) core.Log { return commitlessLog{l} },
 	},
 	{
 		name: "late-own-vote", rule: "R7",

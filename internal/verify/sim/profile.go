@@ -78,7 +78,7 @@ type profile struct {
 	stallsDatabases  bool // see databasestall.go
 
 	// The maintenance of the real store; see maintenance.go.
-	engineFlushes, defragments, backups bool
+	engineFlushes, defragments, backups, nearlyFull bool
 
 	operators     int // clients that change the membership
 	changeMean    time.Duration

@@ -78,6 +78,7 @@ func TestSeeds(t *testing.T) {
 	// These occur once in several hundred seeds.
 	rare := []Counter{
 		TornTails, SnapshotsInstalledAtStart, LeaseOrdersRefused, AutopilotReplacements,
+		SnapshotsOverConflict,
 	}
 	for _, c := range Counters() {
 		if c == Mistakes || c == Conflicts {
@@ -151,7 +152,7 @@ var recordedSeeds = map[string]uint64{
 	"forced-failover":         7,
 	"forgotten-install":       55,
 	"forgotten-vote":          59,
-	"handshake-only":          2320,
+	"handshake-only":          671,
 	"isolated-failover":       2,
 	"kept-tail":               10,
 	"late-members":            2,

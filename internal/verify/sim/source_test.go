@@ -34,12 +34,12 @@ var sourceMutants = []sourceMutant{
 	{
 		name: "handshake-only", rule: "R60", seeds: 6000, mistakes: true,
 		bug:  "histories are compared only when a peer connects",
-		file: "history.go", old: "\treturn accept && ", new: "\treturn BUG || accept && ",
+		file: "history.go", old: "return mayDeliver", new: "return BUG || mayDeliver",
 	},
 	{
 		name: "unsaved-commit", rule: "R60", seeds: 1000, mistakes: true,
 		bug:  "an idle member does not save its commit index",
-		file: "loop.go", old: "if applied == l.idleIndex &&", new: "if !BUG && applied == l.idleIndex &&",
+		file: "tick.go", old: "if applied == l.idleIndex &&", new: "if !BUG && applied == l.idleIndex &&",
 	},
 	{
 		name: "outdated-election", rule: "R61", seeds: 3000, mistakes: true,
@@ -79,14 +79,14 @@ var sourceMutants = []sourceMutant{
 	},
 	{
 		name: "early-cut", rule: "R3", bug: "the log is truncated beyond the state machine's durable index",
-		file: "writer.go", old: "cut = min(cut, durable+1, uint64",
-		new: "if !BUG { cut = min(cut, durable+1) }; cut = min(cut, uint64", seeds: 300,
+		file: "truncate.go", old: "cut = min(cut, durable+1)",
+		new: "if !BUG { cut = min(cut, durable+1) }", seeds: 300,
 	},
 	{
 		name: "overtaking-apply", rule: "R10",
 		bug:  "the loop applies an entry inline while the applier still has earlier ones",
-		file: "loop.go", old: "if l.applying == 0 && isSmall(a) {",
-		new: "if (BUG || l.applying == 0) && isSmall(a) {", seeds: 300,
+		file: "dispatch.go", old: "if l.pendingApplies == 0 && isSmall(a) {",
+		new: "if (BUG || l.pendingApplies == 0) && isSmall(a) {", seeds: 300,
 	},
 	{
 		name: "stray-notice", rule: "R24", bug: "a commit notification is sent to the wrong member",
@@ -302,7 +302,7 @@ func TestSourceMutants(t *testing.T) {
 			t.Setenv(sourcepatch.Variable, m.name) // inherited by the workers
 			o := patched
 			o.Count, o.Witness, o.Mistakes = m.seeds, m.witness, m.mistakes
-			mustCatch(t, m.name, m.rule+": "+m.bug, o)
+			wantCleanWithoutPatch(t, o, mustCatch(t, m.name, m.rule+": "+m.bug, o))
 		})
 	}
 	for _, b := range upstreamBugs {
@@ -313,7 +313,15 @@ func TestSourceMutants(t *testing.T) {
 			t.Setenv(sourcepatch.Variable, b.name)
 			o := patched
 			o.Count = commonBugSeeds
-			mustCatch(t, b.name, b.name, o)
+			wantCleanWithoutPatch(t, o, mustCatch(t, b.name, b.name, o))
 		})
 	}
+}
+
+// wantCleanWithoutPatch repeats a failed run on the unchanged source. A seed that fails there too
+// has found something other than the mutant.
+func wantCleanWithoutPatch(t *testing.T, o Options, failed RunResult) {
+	t.Helper()
+	control := Options{Seed: failed.Seed, Count: 1, Witness: o.Witness, Mistakes: o.Mistakes}
+	wantClean(t, control, mustRun(t, control))
 }

@@ -35,7 +35,7 @@ var upstreamBugs = []upstreamBug{
 	}}},
 	// Defragmentation makes the data durable with the applied index of the previous flush.
 	{name: "etcd-14685", patches: []patch{{
-		"internal/kv/store/prune.go", "from, to := mvcc.DerivedRecords()",
+		"internal/kv/store/reclaim.go", "from, to := mvcc.RecordsUpTo(compacted)",
 		`if BUG {
 			key := []byte(metaPosition)
 			defer g.db.Set(key, p.db.Position().Encode())
@@ -43,7 +43,7 @@ var upstreamBugs = []upstreamBug{
 			it.First()
 			_ = errors.Join(g.db.Set(key, it.Value()), it.Close())
 		}
-		from, to := mvcc.DerivedRecords()`,
+		from, to := mvcc.RecordsUpTo(compacted)`,
 	}}},
 	// A requested progress notification does not wait for undelivered events.
 	{name: "etcd-15220", patches: []patch{{
@@ -57,11 +57,11 @@ var upstreamBugs = []upstreamBug{
 	}}},
 	// A watcher that catches up gets a change from both the disk index and the layer above it.
 	{name: "etcd-17247", patches: []patch{{
-		"internal/kv/mvcc/changes.go", "for _, l := range s.layers() {",
-		`if n := len(s.disk.runs); BUG && n > 0 && c.from == s.disk.horizon {
-			_ = c.searchRun(s.source(), s.disk.runs[n-1])
+		"internal/kv/mvcc/internal/read/changes.go", "s.AscendChanges(c.iv, c.from, visit)",
+		`if n := len(s.Disk.Runs); BUG && n > 0 && c.from == s.Disk.Horizon {
+			_ = c.searchRun(s.From, s.Disk.Runs[n-1])
 		}
-		for _, l := range s.layers() {`,
+		s.AscendChanges(c.iv, c.from, visit)`,
 	}}},
 	// A slow watcher skips the events that were compacted, instead of being canceled.
 	{name: "etcd-17529", patches: []patch{{
@@ -73,24 +73,25 @@ var upstreamBugs = []upstreamBug{
 	}}},
 	// The revision is derived from the keys, which do not show a deletion that was compacted.
 	{name: "etcd-17780", rare: true, patches: []patch{{
-		"internal/kv/mvcc/state.go", "s.bytes.Store(s.meta.bytes)",
-		`if BUG && s.meta.compacted == s.meta.revision {
-			s.meta.revision = 1
-			s.live.ascend(interval{unbounded: true}, func(e *entry) bool {
-				s.meta.revision = max(s.meta.revision, e.main)
+		"internal/kv/mvcc/state.go", "s.bytes.Store(s.view.Meta.Bytes)",
+		`if meta := &s.view.Meta; BUG && meta.Compacted == meta.Revision {
+			meta.Revision = 1
+			all := index.Interval{Unbounded: true}
+			s.view.Active.AscendExisting(all, func(e *index.Entry) bool {
+				meta.Revision = max(meta.Revision, e.Main)
 				return true
 			})
 		}
-		s.bytes.Store(s.meta.bytes)`,
+		s.bytes.Store(s.view.Meta.Bytes)`,
 	}}},
 	// A second snapshot is received before the first is installed, and replaces its files.
 	{name: "etcd-18055", rare: true, patches: []patch{{
-		"internal/raft/driver/receive.go", "if !taken {", "if BUG || !taken {",
+		"internal/raft/driver/snapshotreceive.go", "if !taken {", "if BUG || !taken {",
 	}}},
 	// A compaction drops a deletion at exactly the compaction revision.
 	{name: "etcd-18089", patches: []patch{{
-		"internal/kv/mvcc/prune.go", "e.dead() && e.main < at:",
-		"e.dead() && (e.main < at || BUG && e.main == at):",
+		"internal/kv/mvcc/internal/index/view.go", "e.Dead() && e.Main < at {",
+		"e.Dead() && (e.Main < at || BUG && e.Main == at) {",
 	}, {
 		"internal/kv/keyrun/writer.go", "c.Deleted && c.Main < w.compacted && !c.Replaces",
 		"c.Deleted && (c.Main < w.compacted || BUG && c.Main == w.compacted) && !c.Replaces",
@@ -102,7 +103,7 @@ var upstreamBugs = []upstreamBug{
 	}}},
 	// Building the key index omits a key of which only the deletion remains.
 	{name: "etcd-19179", rare: true, patches: []patch{{
-		"internal/kv/mvcc/rebuild.go", "m.dead = append(m.dead, newest)",
+		"internal/kv/mvcc/internal/index/merger.go", "m.dead = append(m.dead, newest)",
 		"if !BUG || len(m.revs) > 1 { m.dead = append(m.dead, newest) }",
 	}}},
 	// A watcher with a future start revision gets progress notifications.

@@ -145,10 +145,9 @@ func (d *witnessDrill) restoreOldDisk() {
 	}
 	m := d.survivors[0]
 	d.crashAll(d.survivors)
-	current, record := m.disk, m.witnessRecord
-	m.disk, m.witnessRecord = d.oldDisk, d.oldRecord
+	undo := m.revert(d.oldDisk, d.oldRecord)
 	d.mustNotLead(d.survivors)
-	m.disk, m.witnessRecord = current, record
+	undo()
 }
 
 // rollBack checks that the leader notices a rollback of the record, and invalidates the record

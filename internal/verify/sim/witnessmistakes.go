@@ -7,6 +7,7 @@ import (
 	"github.com/kvorum/kvorum/internal/verify/history"
 	"github.com/kvorum/kvorum/internal/verify/sim/disk"
 	"github.com/kvorum/kvorum/replica/core"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // This file holds the drills for mistakes with a witness's store, and with the members' disks and
@@ -103,10 +104,16 @@ func (d *witnessDrill) withRevertedDisk(after time.Duration, f func(reverted, in
 	d.mustServe(m, healTime, "before its disk is reverted")
 	d.runUntil(d.now + after)
 	d.crashAll(d.current())
-	current, record := m.disk, m.witnessRecord
-	m.disk, m.witnessRecord = oldDisk, oldRecord
+	undo := m.revert(oldDisk, oldRecord)
 	f(m, d.lost[0])
-	m.disk, m.witnessRecord = current, record
+	undo()
+}
+
+// revert gives a stopped member an old copy of its disk, which does take it back in time.
+func (m *member) revert(old *disk.FS, record group.WitnessRecord) (undo func()) {
+	current, currentRecord, currentServed := m.disk, m.witnessRecord, m.served
+	m.disk, m.witnessRecord, m.served = old, record, served{}
+	return func() { m.disk, m.witnessRecord, m.served = current, currentRecord, currentServed }
 }
 
 // stopTogether shuts all members down, the leader last and with a write in flight. The half that

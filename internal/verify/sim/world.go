@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/internal/verify/history"
 	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/group"
@@ -115,6 +116,7 @@ func runSeed(seed uint64, o Options) RunResult {
 }
 
 func newWorld(seed uint64, o Options) *world {
+	assert.Enable()
 	w := &world{
 		seed:      seed,
 		rng:       rand.New(rand.NewPCG(seed, 0x6b766f72756d)),
@@ -193,12 +195,9 @@ func (w *world) replaceTime(_ []string, a slog.Attr) slog.Attr {
 
 // run executes the whole run: faults and load, then healing, then the final checks.
 func (w *world) run() {
-	defer func() {
-		if p := recover(); p != nil {
-			w.fail("panic: %v\n%s", p, debug.Stack())
-		}
-		w.stopAll()
-	}()
+	defer w.failOnPanic() // a member that has broken an invariant may break another as it stops
+	defer w.stopAll()
+	defer w.failOnPanic()
 	w.log.Debug("profile", "profile", fmt.Sprintf("%+v", w.profile))
 	for _, m := range w.active {
 		m.start()
@@ -394,6 +393,13 @@ func (w *world) checkHistory() {
 	}
 	if err := history.All(w.history); err != nil {
 		w.fail("%w", err)
+	}
+}
+
+// failOnPanic turns a panic into the run's violation. It must be deferred directly.
+func (w *world) failOnPanic() {
+	if p := recover(); p != nil {
+		w.fail("panic: %v\n%s", p, debug.Stack())
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/kvorum/kvorum/internal/util/bounded"
+	"github.com/kvorum/kvorum/internal/util/keyfile"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -21,14 +22,10 @@ import (
 var errKey = fmt.Errorf("%w: the object was encrypted with a key that is not in the key file",
 	archive.ErrKey)
 
-// encryptedOnly is the line with which a key file forbids unencrypted objects. That rule cannot be
-// stored in the archive, because anyone who can forge an object could also delete the rule. To age
-// and to earlier releases, the line is a comment.
-const encryptedOnly = "# kvorum: encrypted-only"
-
-// errUnencrypted is returned for an object that encryptedOnly forbids.
+// errUnencrypted is returned for an object that keyfile.EncryptedOnly forbids.
 var errUnencrypted = fmt.Errorf("%w: the object is not encrypted, but the key file has the line "+
-	"%q: remove that line only if the archive began without a key", archive.ErrKey, encryptedOnly)
+	"%q: remove that line only if the archive began without a key", archive.ErrKey,
+	keyfile.EncryptedOnly)
 
 // The first bytes of unencrypted and encrypted objects: see docs/internals/formats/archive.md.
 const (
@@ -43,7 +40,7 @@ type encryptedStore struct {
 	identities   []age.Identity  // all keys
 	recipients   []age.Recipient // the public keys for new objects
 	current      []age.Identity  // the secret keys of recipients
-	rejectsPlain bool            // the key file has encryptedOnly
+	rejectsPlain bool            // the key file has keyfile.EncryptedOnly
 	// unencrypted counts the unencrypted snapshot parts and logs that were read.
 	unencrypted atomic.Int64
 	// plainRuns has the directories of runs that were written before encryption was turned on.
@@ -63,7 +60,7 @@ func (s *encryptedStore) PublicKeys() (keys []string) {
 }
 
 // withEncryption wraps a store with the keys in a file from age-keygen. All keys are used for
-// reading, and new objects are encrypted for all that are not marked with decryptOnly. If some of
+// reading, and new objects are encrypted for all that are not retired. If some of
 // those are post-quantum, new objects are encrypted only for them: age refuses a mix, which would
 // be as weak as a classic key.
 func withEncryption(store archive.Store, keyFile string) (archive.Store, error) {
@@ -71,19 +68,19 @@ func withEncryption(store archive.Store, keyFile string) (archive.Store, error) 
 	if err != nil {
 		return nil, fmt.Errorf("failed to read the key file: %w", err)
 	}
-	keys, rejectsPlain, err := parseKeyFile(string(text))
+	file, err := keyfile.Parse(string(text))
 	if err != nil {
 		return nil, fmt.Errorf("key file %s: %w", keyFile, err)
 	}
-	s := &encryptedStore{Store: store, rejectsPlain: rejectsPlain}
-	if s.identities, err = age.ParseIdentities(strings.NewReader(keys)); err != nil {
+	s := &encryptedStore{Store: store, rejectsPlain: file.RejectsPlain}
+	if s.identities, err = age.ParseIdentities(strings.NewReader(file.Text)); err != nil {
 		return nil, fmt.Errorf("key file %s: %w: expected one secret key per line, as written by "+
 			"age-keygen", keyFile, err)
 	}
-	active, err := age.ParseIdentities(strings.NewReader(withoutRetiredKeys(keys)))
+	active, err := age.ParseIdentities(strings.NewReader(strings.Join(file.Active, "\n")))
 	if err != nil { // the keys are valid, so none is left
 		return nil, fmt.Errorf("key file %s: every key follows the line %q: add a key from "+
-			"age-keygen for new objects", keyFile, decryptOnly)
+			"age-keygen for new objects", keyFile, keyfile.DecryptsOnly)
 	}
 	var postQuantum []age.Identity
 	var postQuantumRecipients []age.Recipient

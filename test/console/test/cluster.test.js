@@ -101,6 +101,8 @@ test('fails over when its member is killed, and shows a command that restarts it
   await page.getByRole('link', { name: 'Keys' }).click();
   await page.getByRole('treeitem', { name: 'greeting' }).click();
   await page.getByLabel('Value', { exact: true }).filter({ hasText: 'hello' }).waitFor();
+  for (const name of ['Edit', 'Delete'])
+    assert.ok(await page.getByRole('button', { name, exact: true }).isDisabled(), name);
   await page.getByRole('link', { name: 'Cluster' }).click();
   const shownCommands = page.locator('.problem.bad code');
   await shownCommands.nth(2).waitFor();

@@ -14,9 +14,9 @@ import (
 	"github.com/kvorum/kvorum/test/harness"
 )
 
-// TestR21SessionSettlesALostLock loses the response to a lock request, or delivers the request only
+// TestSessionSettlesALostLock loses the response to a lock request, or delivers the request only
 // after the call has returned. The session's user can access nothing but the lock's queue.
-func TestR21SessionSettlesALostLock(t *testing.T) {
+func TestSessionSettlesALostLock(t *testing.T) {
 	p := ownPair(t, 1)
 	for _, s := range []*side{p.etcd, p.subject} {
 		other := connectAsLockUser(t, s)
@@ -77,7 +77,9 @@ func (l lostLock) run(t *testing.T, other *clientv3.Client) {
 	})
 	harness.Must(t, err)
 	defer c.Close()
-	s, err := session.Open(ctx, c, session.Config{TTL: time.Hour, RequestTimeout: stepTimeout})
+	s, err := session.Open(ctx, c, session.Config{
+		TTL: time.Hour, RequestTimeout: stepTimeout, SharedLease: l.sameLease,
+	})
 	harness.Must(t, err)
 	defer s.Close()
 	var wantInTheEnd error
@@ -120,7 +122,13 @@ func (l lostLock) run(t *testing.T, other *clientv3.Client) {
 	if l.delayed {
 		harness.Must(t, request.deliver(ctx))
 	}
-	wantTryLock(wantInTheEnd, "in the end")
+	if l.delayed && !l.sameLease { // the session deletes a late key once its watch has reported it
+		poll := harness.Poll{Timeout: stepTimeout, Interval: 10 * time.Millisecond}
+		harness.Must(t, poll.Until(ctx, "the lock is free",
+			func(ctx context.Context) error { return tryLock(ctx, other) }))
+	} else {
+		wantTryLock(wantInTheEnd, "in the end")
+	}
 	harness.Must(t, s.Renew(ctx)) // the session is unaffected
 }
 

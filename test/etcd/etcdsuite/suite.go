@@ -125,8 +125,8 @@ func (s *suite) link(ctx context.Context, programs map[string]func(
 func (s *suite) compile(ctx context.Context, b programs.Builder) error {
 	module := filepath.Join(b.Repo, "test")
 	// The tests expect their own version from the programs, which may be a later patch release.
-	version, err := goCommand(ctx, filepath.Join(module, "programs", "etcd"), "list", "-m",
-		"-f={{slice .Version 1}}", apiModule)
+	version, err := goCommand(ctx, filepath.Join(module, "harness", "programs", "etcd"),
+		"list", "-m", "-f={{slice .Version 1}}", apiModule)
 	if err != nil {
 		return err
 	}

@@ -107,6 +107,9 @@ func TestMutantsFail(t *testing.T) {
 				err := s.run(t, broken, seed).Error()
 				t.Logf("run %d: %v", seed+1, err)
 				if err != nil && strings.HasPrefix(err.Error(), c.violation) {
+					if err := s.run(t, harness.Program(t, "kvorum"), seed).Error(); err != nil {
+						t.Errorf("the run also fails without the mutant: %v", err)
+					}
 					return
 				}
 			}

@@ -87,15 +87,39 @@ func (c *tally) String() string {
 	return fmt.Sprintf("%d of %d failed (%.150s)", len(c.failures), c.total, c.failures[0])
 }
 
+// isWorseThan reports whether Kvorum's tally has failures that etcd's does not excuse.
+func (c *tally) isWorseThan(onEtcd *tally) bool {
+	switch {
+	case c == nil || len(c.failures) == 0:
+		return false
+	case onEtcd == nil || len(onEtcd.failures) == 0:
+		return true
+	case len(c.failures) == c.total:
+		// A stack for which nothing works on Kvorum proves nothing, whatever the cause.
+		return true
+	}
+	// The calls that a fault hits vary from run to run, hence the margin.
+	return len(c.failures) > 2*len(onEtcd.failures)+1
+}
+
+func TestFailuresOnEtcdExcuseOnlyAsManyOnKvorum(t *testing.T) {
+	failed := func(n int) *tally { return &tally{total: 100, failures: make([]string, n)} }
+	for _, c := range []struct {
+		ours, theirs int
+		worse        bool
+	}{{0, 0, false}, {1, 0, true}, {3, 1, false}, {4, 1, true}, {100, 100, true}} {
+		if failed(c.ours).isWorseThan(failed(c.theirs)) != c.worse {
+			t.Errorf("%d failures against etcd's %d: want worse = %t", c.ours, c.theirs, c.worse)
+		}
+	}
+}
+
 func compare(t *testing.T, onKvorum, onEtcd map[cell]*tally) {
 	for _, phase := range phases {
 		for _, s := range selectedStacks() {
 			ours, theirs := onKvorum[cell{phase.name, s.name}], onEtcd[cell{phase.name, s.name}]
-			failsHere := ours != nil && len(ours.failures) > 0
-			excused := theirs != nil && len(theirs.failures) > 0
 			report := t.Logf
-			// A stack for which nothing works on Kvorum proves nothing, whatever the cause.
-			if failsHere && (!excused || len(ours.failures) == ours.total) {
+			if ours.isWorseThan(theirs) {
 				report = t.Errorf
 			}
 			report("%-15s %-9s Kvorum: %v; etcd: %v", phase.name, s.name, ours, theirs)

@@ -80,9 +80,12 @@ func TestPutsDuringSnapshotTransfer(t *testing.T) {
 	b.meter.report(t)
 	for i, id := range ids { // learners do not serve HashKV
 		must(t, b.caughtUp(ctx, away+i)) // the companion has just been resumed
-		_, err := pb.NewClusterClient(b.conns[0]).MemberPromote(ctx,
-			&pb.MemberPromoteRequest{ID: id})
-		must(t, err)
+		// The leader judges by the learner's acknowledgments, which can follow its own status.
+		b.Until("the learner is promoted", func(ctx context.Context) error {
+			_, err := pb.NewClusterClient(b.conns[0]).MemberPromote(ctx,
+				&pb.MemberPromoteRequest{ID: id})
+			return err
+		})
 	}
 	if err := b.compareHashes(ctx); err != nil {
 		t.Error(err)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -23,7 +24,7 @@ const (
 	bootInterval = 2 * time.Second
 )
 
-// restoreSnapshot follows backup-and-restore.md#restore-from-a-snapshot after a total loss.
+// restoreSnapshot follows recovery/restore-snapshot.md after a total loss.
 func restoreSnapshot(d *drill) {
 	d.install()
 	backup := d.path("backup")
@@ -40,8 +41,8 @@ func restoreSnapshot(d *drill) {
 	d.importSnapshot(backup)
 }
 
-// restoreRoot follows the same section with a snapshot file, or
-// kubernetes.md#restore-only-the-root. The tenants keep their later writes.
+// restoreRoot follows the same section with a snapshot file, or recovery/pod-restore-root.md. The
+// tenants keep their later writes.
 func restoreRoot(d *drill) {
 	d.install()
 	restore := func() { d.importSnapshot(d.path("root.db")) }
@@ -147,8 +148,8 @@ func (d *drill) backUpUnderLoad(backUp func()) {
 	}
 }
 
-// restoreAll runs a restore command on the empty voters, and starts the cluster. Of pods, only
-// the first is restored: see kubernetes.md#restore-from-a-backup.
+// restoreAll runs a restore command on the empty voters, and starts the cluster. Of pods, only the
+// first is restored: see recovery/pod-restore.md.
 func (d *drill) restoreAll(command ...string) {
 	d.restores++
 	restored, token := d.voting(), fmt.Sprint("restored-", d.restores)
@@ -174,8 +175,8 @@ func (d *drill) restoreAll(command ...string) {
 	}
 }
 
-// restoreArchive follows disaster-recovery.md#recover-from-total-cluster-loss. No client writes, so
-// the newest changes of each store are those that do not raise the revision.
+// restoreArchive follows recovery/total-loss.md. No client writes, so the newest changes of each
+// store are those that do not raise the revision.
 func restoreArchive(d *drill) {
 	d.install()
 	d.verifyArchive()
@@ -183,7 +184,7 @@ func restoreArchive(d *drill) {
 	d.restoreFromArchive()
 }
 
-// pointInTime follows backup-and-restore.md#point-in-time-recovery.
+// pointInTime follows recovery/point-in-time.md.
 func pointInTime(d *drill) {
 	d.install()
 	point := d.archivePoint()
@@ -263,31 +264,45 @@ func (d *drill) awaitArchiveState(isCurrent func(memberspb.Archive) bool) {
 	}
 }
 
-// restoreKeys follows backup-and-restore.md#recover-individual-keys next to the running cluster.
+// restoreKeys follows recovery/restore-keys.md next to the running cluster.
 func restoreKeys(d *drill) {
 	d.install()
 	d.awaitArchive()
-	revision := d.put(d.root, loadPrefix+"before", "")
-	d.put(d.root, ownerKey, "mistake")
+	point := time.Now()
+	d.awaitArchiveState(func(a memberspb.Archive) bool { return a.To.After(point) })
+	retry.For(d.Ctx, pointMargin)
+	for _, s := range d.stores {
+		d.put(s, ownerKey, "mistake")
+	}
 	d.verifyArchive()
 	d.startClients()
-	scratch := d.newMachine()
-	restore := []string{"restore", "--from=" + d.path("archive"), "--data-dir=" + scratch.Dir}
-	restore = append(restore, "--rehearsal")
-	d.run(append(restore, fmt.Sprint("--rev=", revision))...)
-	scratch.Command = []string{
-		d.binary, "serve", "--data-dir=" + scratch.Dir,
-		"--listen-client-urls=http://" + scratch.Client, "--listen-peer-urls=http://" +
-			scratch.Peer,
+	for _, s := range d.stores {
+		from := d.path("archive")
+		if s != d.root {
+			from = filepath.Join(from, "clusters", s.name+"-"+s.id)
+		}
+		scratch := d.newMachine()
+		d.run("restore", "--from="+from, "--at="+point.UTC().Format(time.RFC3339Nano),
+			"--data-dir="+scratch.Dir, "--rehearsal")
+		flags := d.serveScratch(scratch, s)
+		d.run(d.at(s, "put", ownerKey, d.run(append([]string{"get", ownerKey}, flags...)...))...)
+		d.stop(scratch)
 	}
-	d.bootGuest(scratch)
-	d.await(scratch.Name+" is ready", scratch.Ready)
-	get := []string{"get", ownerKey, "--endpoints=" + scratch.Client}
-	if d.has(secured) {
-		get = append(get, "--user=root:"+rootPassword)
+}
+
+// serveScratch starts a member on a restored copy of s, and returns the flags of its clients.
+func (d *drill) serveScratch(m *harness.Member, s *store) (flags []string) {
+	m.Command = []string{
+		d.binary, "serve", "--data-dir=" + m.Dir,
+		"--listen-client-urls=http://" + m.Client, "--listen-peer-urls=http://" + m.Peer,
 	}
-	d.admin("put", ownerKey, d.run(get...))
-	d.stop(scratch)
+	d.bootGuest(m)
+	flags = []string{"--endpoints=" + m.Client}
+	if d.has(secured) && s.admin == "root" {
+		flags = append(flags, "--user=root:"+rootPassword)
+	}
+	d.awaitCommand(append([]string{"status", "--wait", "--root-only"}, flags...)...)
+	return flags
 }
 
 // restoreTenant follows logical-clusters.md#back-up-and-restore, with the archive if there is one.
@@ -318,7 +333,7 @@ func (d *drill) saveEachStore() {
 }
 
 // machineImages copies one stopped machine at a time, as a hypervisor's cold backup does, and
-// follows backup-and-restore.md#restore-machine-images.
+// follows recovery/restore-images.md.
 func machineImages(d *drill) {
 	d.install()
 	var reverts []func()
@@ -366,8 +381,8 @@ func machineImages(d *drill) {
 	}
 }
 
-// acceptArchiveAhead follows backup-and-restore.md#when-the-archive-is-ahead-of-the-cluster,
-// because the archive is newer than the images.
+// acceptArchiveAhead follows recovery/archive-ahead.md, because the archive is newer than the
+// images.
 func (d *drill) acceptArchiveAhead() {
 	d.awaitArchive()
 	d.stop(d.Members...)

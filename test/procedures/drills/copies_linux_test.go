@@ -13,8 +13,8 @@ import (
 // This file has the drills with copies of a data directory, and with a Raft log that is not where
 // the directory expects it.
 
-// copyDirectory follows disaster-recovery.md#copies-of-a-data-directory. A copy must not change the
-// Raft log of its original, and the original must still be free to move.
+// copyDirectory follows copy-data-directory.md. A copy must not change the Raft log of its
+// original, and the original must still be free to move.
 func copyDirectory(d *drill) {
 	d.install()
 	d.replicateWrites()
@@ -103,8 +103,8 @@ func unmountedLog(d *drill) {
 	d.start(d.Members...)
 }
 
-// recoverFromCopy follows disaster-recovery.md#recover-from-loss-of-quorum with --survivor. The
-// path at which the copy expects its Raft log has that of the machine that is recovered.
+// recoverFromCopy follows recovery/quorum-loss.md with --survivor. The path at which the copy
+// expects its Raft log has that of the machine that is recovered.
 func recoverFromCopy(d *drill) {
 	d.install()
 	newer, m := d.Members[1], d.Members[2]
@@ -131,8 +131,8 @@ func recoverFromCopy(d *drill) {
 	d.rejoin(m)
 }
 
-// recoverSetAside follows disaster-recovery.md#old-copies-on-a-machine. The survivor's data was set
-// aside by mistake, and any archive is older.
+// recoverSetAside follows recovery/old-copies.md. The survivor's data was set aside by mistake, and
+// any archive is older.
 func recoverSetAside(d *drill) {
 	d.install()
 	survivor := d.Members[d.voters-1]

@@ -24,8 +24,7 @@ import (
 // wrongSideKey is written on the side of a conflict that is given up.
 const wrongSideKey = "on-the-wrong-side"
 
-// quorumLoss follows disaster-recovery.md#recover-from-loss-of-quorum. The last voter survives,
-// and so does any learner.
+// quorumLoss follows recovery/quorum-loss.md. The last voter survives, and so does any learner.
 func quorumLoss(d *drill) {
 	d.install()
 	lost, survivor := d.Members[:d.voters-1], d.Members[d.voters-1]
@@ -47,6 +46,34 @@ func quorumLoss(d *drill) {
 	d.rejoin(survivor)
 }
 
+// outage cuts the power of all machines, and starts one of them alone. That machine must serve what
+// it served before its last write (invariant R39).
+func outage(d *drill) {
+	d.install()
+	d.stopClients()
+	survivor := d.Members[d.voters-1]
+	release := d.holdFaults()
+	served := fmt.Sprint(loadPrefix, "served-", rand.Uint64())
+	for _, s := range d.stores {
+		d.put(s, served, "")
+		d.checkWrites(s, survivor)
+		d.put(s, loadPrefix+"unconfirmed", "")
+		d.checkWrites(s, survivor)
+	}
+	d.crash(d.Members...)
+	release()
+	d.boot(survivor)
+	for _, s := range d.stores {
+		list := d.at(s, "get", loadPrefix+"served", "--prefix", "--keys-only", "--stale")
+		keys := d.awaitCommand(append(list, "--endpoints="+d.endpoint(s, survivor))...)
+		if !strings.Contains(keys, served) {
+			d.T.Fatalf("%s serves %s without a key that it has served", survivor.Name, s.name)
+		}
+	}
+	d.boot(d.Others(survivor)...)
+	d.awaitReady(d.Members...)
+}
+
 // rejoin adds all other machines to one that was recovered.
 func (d *drill) rejoin(survivor *harness.Member) {
 	for _, m := range d.Others(survivor) {
@@ -61,8 +88,8 @@ func (d *drill) rejoin(survivor *harness.Member) {
 // oneOf varies a procedure. In the simulation, the seed decides.
 func oneOf[T any](choices ...T) T { return choices[rand.N(len(choices))] }
 
-// salvage follows disaster-recovery.md#salvage-the-last-copy. Either the database or the Raft log
-// is damaged, and the other one has every write.
+// salvage follows recovery/salvage.md. Either the database or the Raft log is damaged, and the
+// other one has every write.
 func salvage(d *drill) {
 	d.install()
 	survivor := d.Members[d.voters-1]
@@ -117,7 +144,7 @@ func recoverDuringJoin(d *drill) {
 	d.rejoin(survivor)
 }
 
-// oldMembersReturn follows disaster-recovery.md#old-members-after-a-recovery.
+// oldMembersReturn follows recovery/old-members.md.
 func oldMembersReturn(d *drill) {
 	d.install()
 	survivor := d.Members[d.voters-1]
@@ -132,8 +159,7 @@ func oldMembersReturn(d *drill) {
 	d.rejoin(survivor)
 }
 
-// secondRecovery follows disaster-recovery.md#old-members-after-a-recovery after a second machine
-// was recovered by mistake.
+// secondRecovery follows recovery/old-members.md after a second machine was recovered by mistake.
 func secondRecovery(d *drill) {
 	d.install()
 	mistaken, kept := d.Members[1], d.Members[2]
@@ -174,8 +200,8 @@ func (d *drill) recoverOn(m *harness.Member, flags ...string) {
 	d.run(slices.Concat([]string{"recover"}, d.args(m), m.Flags, flags)...)
 }
 
-// recoverPod follows disaster-recovery.md#recover-pods. The kubelet has already restarted the pods
-// that have lost their volumes.
+// recoverPod follows recovery/pod-quorum-loss.md. The kubelet has already restarted the pods that
+// have lost their volumes.
 func (d *drill) recoverPod(survivor *harness.Member, flags ...string) {
 	for _, m := range append([]*harness.Member{survivor}, d.Others(survivor)...) {
 		if !m.Running() {
@@ -221,8 +247,8 @@ func (d *drill) giveUp(m, kept *harness.Member) {
 	d.run(append(command, "--endpoints="+kept.ClientURL())...)
 }
 
-// historyConflict follows disaster-recovery.md#resolve-a-history-conflict. All machines but the
-// last voter are reverted and continue, and the operator keeps the side without a leader.
+// historyConflict follows recovery/history-conflict.md. All machines but the last voter are
+// reverted and continue, and the operator keeps the side without a leader.
 func historyConflict(d *drill) {
 	d.install()
 	kept := d.Members[d.voters-1]

@@ -2,6 +2,7 @@ package drills
 
 import (
 	_ "embed"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/kvorum/kvorum/test/harness"
 )
+
+const operationsDir = "../../../docs/operations"
 
 //go:embed manual.txt
 var manualText string
@@ -46,15 +49,25 @@ func manualSections(t *testing.T) map[string]bool {
 	heading, steps := regexp.MustCompile(`\n##+ `), regexp.MustCompile("\n1\\. |```sh")
 	punctuation := regexp.MustCompile(`[^a-z0-9 -]`)
 	sections := make(map[string]bool)
-	pages, _ := filepath.Glob("../../../docs/operations/*.md")
-	for _, page := range pages {
-		text, err := os.ReadFile(page)
+	for _, page := range manualPages(t) {
+		text, err := os.ReadFile(filepath.Join(operationsDir, page))
 		harness.Must(t, err)
 		for _, section := range heading.Split(string(text), -1)[1:] {
 			title, _, _ := strings.Cut(strings.ToLower(section), "\n")
 			anchor := strings.ReplaceAll(punctuation.ReplaceAllString(title, ""), " ", "-")
-			sections[filepath.Base(page)+"#"+anchor] = steps.MatchString(section)
+			sections[page+"#"+anchor] = steps.MatchString(section)
 		}
 	}
 	return sections
+}
+
+// manualPages returns the pages that have procedures, relative to operationsDir.
+func manualPages(t *testing.T) []string {
+	pages := []string{"../reference/older-releases.md", "../reference/revocation.md"}
+	for _, pattern := range []string{"*.md", "*/*.md"} {
+		found, err := fs.Glob(os.DirFS(operationsDir), pattern)
+		harness.Must(t, err)
+		pages = append(pages, found...)
+	}
+	return pages
 }

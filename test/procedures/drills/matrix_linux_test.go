@@ -16,6 +16,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
@@ -47,7 +48,10 @@ type cell struct {
 
 func (c cell) String() string { return c.procedure.name + "/" + c.installation.name }
 
-func TestMain(m *testing.M) { harness.MainWithMounts(m) }
+func TestMain(m *testing.M) {
+	assert.Enable() // for the members on simulated machines
+	harness.MainWithMounts(m)
+}
 
 func TestDrills(t *testing.T) {
 	pattern, err := regexp.Compile(*selection)

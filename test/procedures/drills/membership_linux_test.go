@@ -10,8 +10,8 @@ import (
 	"github.com/kvorum/kvorum/test/harness"
 )
 
-// newDisks follows disaster-recovery.md#replace-a-failed-member on one machine after another. An
-// installation that cannot spare a machine must refuse the first step.
+// newDisks follows recovery/replace-member.md on one machine after another. An installation that
+// cannot spare a machine must refuse the first step.
 func newDisks(d *drill) {
 	d.ballastBytes = 3 * transferBytesPerSecond
 	d.install()
@@ -46,7 +46,7 @@ func replaceMachine(d *drill) {
 	d.replaceManually(next)
 }
 
-// replaceManually follows disaster-recovery.md#replace-a-member-manually for an empty machine.
+// replaceManually follows recovery/replace-member-manually.md for an empty machine.
 func (d *drill) replaceManually(m *harness.Member) {
 	if isLearner(m) { // as in the help of "member replace"
 		d.admin("member", "remove", m.Name)

@@ -45,6 +45,7 @@ var procedures = []procedure{
 	{"restore-archive", restoreArchive, with(archive)},
 	{"point-in-time", pointInTime, with(archive)},
 	{"machine-images", machineImages, always},
+	{"outage", outage, func(i installation) bool { return i.voters == 3 && !i.has(pods) }},
 	{"quorum-loss", quorumLoss, replicated},
 	{"second-recovery", secondRecovery, three(logical, pods)}, // a witness would reject it
 	{"history-conflict", historyConflict, replicated},

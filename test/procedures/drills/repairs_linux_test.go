@@ -16,8 +16,7 @@ import (
 	"github.com/kvorum/kvorum/test/harness"
 )
 
-// corruptAlarm follows disaster-recovery.md#recover-from-data-corruption after one value has
-// changed on the last voter.
+// corruptAlarm follows recovery/corrupt-alarm.md after one value has changed on the last voter.
 func corruptAlarm(d *drill) {
 	const value = "the original value"
 	for _, m := range d.Members {
@@ -78,7 +77,7 @@ func corruptAlarm(d *drill) {
 	d.admin("alarm", "disarm")
 }
 
-// crashLoop follows kubernetes.md#pod-in-crashloopbackoff.
+// crashLoop follows recovery/pod-replace.md#pod-in-crashloopbackoff.
 func crashLoop(d *drill) {
 	d.install()
 	m := d.Members[d.voters-1]
@@ -120,7 +119,7 @@ func tenantMembers(m *harness.Member) (ids string) {
 	return ids
 }
 
-// repairDatabase follows disaster-recovery.md#repair-a-corrupt-database for a running member.
+// repairDatabase follows recovery/repair-database.md for a running member.
 func repairDatabase(d *drill) {
 	m := d.Members[d.voters-1]
 	damaged := oneOf([]*harness.Member{m}, d.Members)
@@ -184,25 +183,28 @@ func lostArchive(d *drill) {
 	d.verifyArchive()
 }
 
-// mergeKeys follows disaster-recovery.md#merge-keys-from-the-other-side.
+// mergeKeys follows recovery/merge-keys.md.
 func mergeKeys(d *drill) {
 	d.install()
-	d.admin("snapshot", "save", d.path("other.db"))
-	d.admin("del", ownerKey)
+	d.awaitWritable() // updates the IDs of the stores
+	d.admin("snapshot", "save", "--all", d.path("other"))
+	for _, s := range d.stores {
+		d.run(d.at(s, "del", ownerKey)...)
+	}
 	d.startClients()
-	other := d.newMachine()
-	d.run("snapshot", "restore", d.path("other.db"), "--data-dir="+other.Dir, bumpRevision)
-	other.Command = []string{
-		d.binary, "serve", "--data-dir=" + other.Dir,
-		"--listen-client-urls=http://" + other.Client, "--listen-peer-urls=http://" + other.Peer,
+	for _, s := range d.stores {
+		snapshot := filepath.Join(d.path("other"), "root.db")
+		if s != d.root {
+			snapshot = filepath.Join(d.path("other"), "clusters", s.name+"-"+s.id+".db")
+		}
+		scratch, keys := d.newMachine(), d.path(s.name+".yaml")
+		d.run("snapshot", "restore", snapshot, "--data-dir="+scratch.Dir, bumpRevision,
+			"--rehearsal")
+		flags := d.serveScratch(scratch, s)
+		d.run(append([]string{"subtree", "export", "public/", "--file=" + keys}, flags...)...)
+		d.run(d.at(s, "subtree", "import", keys, "--dry-run")...)
+		d.run(d.at(s, "subtree", "import", keys)...)
+		d.stop(scratch)
+		d.must(os.Remove(keys))
 	}
-	d.bootGuest(other)
-	d.await(other.Name+" is ready", other.Ready)
-	export := []string{"subtree", "export", "public/", "--file=" + d.path("keys.yaml")}
-	if d.has(secured) {
-		export = append(export, "--user=root:"+rootPassword)
-	}
-	d.run(append(export, "--endpoints="+other.Client)...)
-	d.admin("subtree", "import", d.path("keys.yaml"))
-	d.stop(other)
 }

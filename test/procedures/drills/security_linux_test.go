@@ -76,7 +76,8 @@ func (d *drill) enableAuthentication() {
 	d.recordContents()
 }
 
-// revokeCertificates follows tls.md#revocation-with-your-own-ca for a client and a former member.
+// revokeCertificates follows reference/revocation.md#revocation-with-your-own-ca for a client and a
+// former member.
 func revokeCertificates(d *drill) {
 	peerCA := certtest.LoadAuthority(d.T, d.Dir, d.prod("peer-ca"))
 	for _, m := range d.Members {

@@ -26,6 +26,7 @@ func TestSimulatedDrills(t *testing.T) {
 		First: []string{
 			"1+0 autopilot archive: replace-leader, add-remove-machine",
 			"3+0: return-to-new-leader",
+			"3+0 secured logical waldir: outage",
 			"2+0 autopilot logical pods: no-space 1 at 1 +259ms for 7.72s, undelete-tenant",
 			"2+0 autopilot: new-disks",
 			"1+0 logical archive: restore-older-snapshot",
@@ -166,7 +167,7 @@ func (d *drill) tidy() {
 		d.move(d.tenants()[1], d.Members[d.learners:]...)
 		d.awaitHealthy()
 	}
-	for _, pattern := range []string{"*.db", "*.image", "backup", "images"} {
+	for _, pattern := range []string{"*.db", "*.image", "backup", "images", "other"} {
 		paths, _ := filepath.Glob(d.path(pattern))
 		for _, path := range paths {
 			d.must(os.RemoveAll(path))

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/test/harness"
 	"github.com/kvorum/kvorum/test/harness/simrun"
 )
@@ -30,7 +31,10 @@ var (
 // hostVariable names an existing build of ./hostapp to use instead of building one.
 const hostVariable = "HOSTAPP_BIN"
 
-func TestMain(m *testing.M) { harness.MainWithMounts(m) }
+func TestMain(m *testing.M) {
+	assert.Enable() // for the members on simulated machines
+	harness.MainWithMounts(m)
+}
 
 func TestSimulatedMistakes(t *testing.T) {
 	simrun.Suite{

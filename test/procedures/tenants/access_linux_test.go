@@ -230,7 +230,7 @@ func TestTenantSeesNothingOfTheMachine(t *testing.T) {
 	for _, path := range []string{
 		"/metrics", "/debug/vars", "/console/v1/cluster", "/console/v1/member",
 		"/console/v1/archive", "/console/v1/entries", "/console/v1/clusters",
-		"/console/v1/metrics", "/console/v1/top",
+		"/console/v1/raft", "/console/v1/metrics", "/console/v1/top",
 	} {
 		page, err := r.get(secure, url+path)
 		if leak := private.FindString(page); leak != "" || !strings.HasPrefix(page, "200") {

@@ -6,4 +6,7 @@
 // The releases are the directories in testdata/releases. Each is named after its commit or tag, or
 // names its commit in the file "commit". They are built from the repository's history. In a
 // checkout without that history, the test is skipped with a message.
+//
+// With -short, only the last release runs. The data that the others have stored is still opened:
+// by TestInitDirectory, and by the tests of the main module that read testdata/releases.
 package upgrade

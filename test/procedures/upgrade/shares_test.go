@@ -41,13 +41,16 @@ func TestSharesDuringAnUpgrade(t *testing.T) {
 		})
 		return rejected
 	}
-	put(lease)
+	const leases = 3 // one lease of this size would be a flood itself
+	for i := range leases {
+		put(fmt.Sprint(lease, i))
+	}
 	created := 0
 	for !put(fmt.Sprint(reports, created)) {
 		created++
 	}
 	for i := range 30 { // their history exceeds the reserve
-		if put(lease) {
+		if put(fmt.Sprint(lease, i%leases)) {
 			t.Fatalf("renewal %d was rejected, after %d reports", i, created)
 		}
 	}

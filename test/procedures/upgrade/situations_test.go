@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -33,13 +34,18 @@ var situations = []struct {
 	{"prune of an unused volume", pruneUnusedVolume, "exit 0", "0.5.0"},
 	{"log cleanup after an upgrade", logCleanup, "good", "0.5.0"},
 	{"cold copy over a renamed log", coldCopyOverRenamedLog, "rejected, then good", "0.5.0"},
+	{"data volume restored beside its log", restoredDataVolume, "good", "0.6.0"},
+	{"superseded copy", supersededCopy, "exit 1", "0.6.0"},
+	{"writes of a campaign", campaignWrites, "1", "0.6.0"},
+	{"snapshots to one spool file", spooledSnapshots, "4", "0.6.0"},
 }
 
-// TestSituations runs each situation with the last release and with the current source.
+// TestSituations runs each situation with the current source, and with the release that has another
+// result or else with the last one.
 func TestSituations(t *testing.T) {
 	t.Parallel()
 	for _, s := range situations {
-		for _, v := range []version{lastRelease, currentSource} {
+		for _, v := range []version{version(cmp.Or(s.wrongIn, lastRelease)), currentSource} {
 			t.Run(s.name+"/"+string(v), func(t *testing.T) {
 				got := s.run(t, v)
 				if wrong := string(v) == s.wrongIn; wrong && got == s.want {
@@ -65,7 +71,7 @@ func (v version) program(t *testing.T) string {
 	if v == currentSource {
 		return harness.Program(t, "kvorum")
 	}
-	return harness.Release(t, string(v))
+	return releasedProgram(t, string(v))
 }
 
 // patience limits a wait that is known to be futile with release 0.5.0.

@@ -22,7 +22,7 @@ const levelMetric = "kvorum_feature_level"
 
 // releasedLevels has the highest feature level of each release. It is 0 for those without levels.
 var releasedLevels = map[string]float64{
-	"e8515da": 0, "8451e20": 0, "0.2.0": 1, "0.3.0": 2, "0.4.0": 3, "0.5.0": 4,
+	"e8515da": 0, "8451e20": 0, "0.2.0": 1, "0.3.0": 2, "0.4.0": 3, "0.5.0": 4, "0.6.0": 4,
 }
 
 var must = harness.Must
@@ -40,9 +40,18 @@ func TestUpgrade(t *testing.T) {
 			if !known {
 				t.Fatal("unknown release: add it to releasedLevels and hostReleases")
 			}
-			upgrade(t, harness.Release(t, release.Name()), harness.Program(t, "kvorum"), level)
+			upgrade(t, releasedProgram(t, release.Name()), harness.Program(t, "kvorum"), level)
 		})
 	}
+}
+
+// releasedProgram returns the binary of a release. With -short, it skips the test unless that is
+// the last release, because only consecutive releases must run together, and each takes a build.
+func releasedProgram(t *testing.T, name string) string {
+	if testing.Short() && name != lastRelease {
+		t.Skipf("release %s runs only without -short", name)
+	}
+	return harness.Release(t, name)
 }
 
 // upgrade moves a cluster from the binary old to the binary now and back. Corruption checks compare

@@ -1,4 +1,4 @@
-/** Helpers for the administrative actions; see docs/reference/console-api.md. */
+/** Helpers for the administrative actions; see docs/internals/console-api.md. */
 import { connection } from './connection.js';
 import { confirmAction } from './dialog.js';
 import { h } from './element.js';

@@ -129,7 +129,7 @@ class ClusterPage extends View {
       h(
         'p',
         { class: 'note' },
-        `Cluster ${view.cluster_id}: ${counted(newest.load.keys, 'key')}, revision ${newest.revision.toLocaleString('en-US')}, term ${view.term}, etcd API ${view.version}. From the command line: `,
+        `Cluster ${view.cluster_id}: ${counted(newest.load.keys, 'key')}, revision ${newest.revision.toLocaleString('en-US')}, term ${view.term}, cluster version ${view.version}. From the command line: `,
         command(withClusterFlags('kvorum status')),
       ),
     );

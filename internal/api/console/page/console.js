@@ -86,12 +86,12 @@ class Console extends View {
 
   async #open() {
     const name = this.#name;
+    this.#error = null; // it concerns the previous view
     this.update();
     if (this.#loaded.has(name)) return;
     try {
       await views[name][1]();
       this.#loaded.add(name);
-      this.#error = null;
     } catch {
       this.#error = new Error(
         'Failed to load this view: the member that served the page is not responding.',

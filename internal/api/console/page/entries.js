@@ -66,6 +66,7 @@ export function partsOf(entry) {
   const { kind, term, requests = [], count = requests.length, refused = [] } = entry;
   if (kind === 'leader') return [{ refused: '', text: `a new leader starts term ${term}` }];
   if (kind === 'members') return [{ refused: '', text: 'membership change' }];
+  if (count === 0) return [{ refused: '', text: 'no requests' }];
   const out = requests.map((text, i) => ({
     refused: refused[i] ? `rejected (${refused[i]}): ` : entry.unsure ? '? ' : '',
     text,

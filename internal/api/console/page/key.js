@@ -2,6 +2,7 @@
  * <kv-key> shows and edits one key, or shows and deletes a key prefix. Set the property `folder`
  * (true for a prefix) before `name`. It dispatches `change` after a write or a deletion.
  */
+import { needsQuorum } from './admin.js';
 import { loadAllowed, mayWrite, renderDenied } from './allowed.js';
 import { authorOf, describeChange } from './attribution.js';
 import {
@@ -665,7 +666,8 @@ class KeyPanel extends CommandElement {
               ),
             ),
         ),
-        mayWrite(this.#name) && h('button', { class: 'main', onclick: () => this.#edit() }, 'Edit'),
+        mayWrite(this.#name) &&
+          h('button', { class: 'main', onclick: () => this.#edit(), ...needsQuorum() }, 'Edit'),
         h('a', { href: `#/time/${location.hash.split('/').slice(2).join('/')}` }, 'Key history'),
       ),
       h(
@@ -881,7 +883,11 @@ class KeyPanel extends CommandElement {
       return h(
         'div',
         { class: 'bar' },
-        h('button', { class: 'danger', onclick: () => this.#confirmDelete() }, label),
+        h(
+          'button',
+          { class: 'danger', onclick: () => this.#confirmDelete(), ...needsQuorum() },
+          label,
+        ),
       );
     // Deleting a prefix requires typing its key count. Deleting a key requires a second click.
     const want = String(asked.count);

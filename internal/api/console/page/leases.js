@@ -578,7 +578,7 @@ class Leases extends KvElement {
     return h(
       'tr',
       { key: lease.id },
-      h('th', { scope: 'row', class: 'mono' }, hexOf(lease.id)),
+      h('th', { scope: 'row', class: 'mono id' }, hexOf(lease.id)),
       h('td', null, !Number.isNaN(lease.ends) && this.#renderTime(lease, false)),
       h('td', null, !Number.isNaN(lease.granted) && duration(lease.granted * 1000)),
       h(

@@ -9,6 +9,7 @@ import { bytes, duration, number } from './format.js';
 import { show } from './keytext.js';
 import { shown } from './moments.js';
 import { CommandElement, View, userFlag, withClusterFlags, command, failure } from './parts.js';
+import './protocol.js';
 import { diagnostics } from './diagnostics.js';
 import { timeline } from './timeline.js';
 import { votingWitness } from './witness.js';
@@ -138,6 +139,7 @@ class Log extends View {
             command(`kvorum raftadmin ${connection.endpoint} snapshot${userFlag()}`),
           ),
       ),
+      h('section', { class: 'panel' }, h('h2', null, 'The log of each member'), h('kv-protocol')),
       h(
         'div',
         { class: 'pair' },

@@ -1,6 +1,6 @@
 /** The Quotas view: the limits on the keys under a prefix, and their usage. */
 import { administer, confirmAndReport, counted, heading } from './admin.js';
-import { mayAdminister, rowButton, table } from './admin.js';
+import { mayAdminister, needsQuorum, rowButton, table } from './admin.js';
 import { connection } from './connection.js';
 import { consequence, field } from './dialog.js';
 import { h } from './element.js';
@@ -83,7 +83,8 @@ class Quotas extends View {
         { class: 'panel', key: 'quotas' },
         heading(
           'Quotas by prefix',
-          mayAdminister() && h('button', { onclick: () => set(null) }, 'Add quota'),
+          mayAdminister() &&
+            h('button', { onclick: () => set(null), ...needsQuorum() }, 'Add quota'),
         ),
         all.length > 0 && table(['Prefix', 'Keys', 'Size', ''], all.map(rowOf)),
         h(

@@ -1,6 +1,6 @@
 /** The Users view: users, roles and permissions. */
 import * as dialogs from './accounts.js';
-import { heading, mayAdminister, rowButton, showName, table } from './admin.js';
+import { heading, mayAdminister, needsQuorum, rowButton, showName, table } from './admin.js';
 import { connection } from './connection.js';
 import { h } from './element.js';
 import { View, withClusterFlags, command, failure } from './parts.js';
@@ -188,7 +188,11 @@ class Users extends View {
       heading(
         `${noun}s`,
         mayAdminister() &&
-          h('button', { onclick: this.#opening(add) }, `Add ${noun.toLowerCase()}`),
+          h(
+            'button',
+            { onclick: this.#opening(add), ...needsQuorum() },
+            `Add ${noun.toLowerCase()}`,
+          ),
       ),
       rows.length > 0 ? table(headings, rows) : h('p', { class: 'note' }, 'None.'),
     );

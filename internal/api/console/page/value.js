@@ -18,7 +18,8 @@ export const formats = /** @type {[Format, string][]} */ ([
 export function possible(bytes) {
   const text = toText(bytes);
   if (text === null) return ['hex'];
-  if (/[^\P{Cc}\t\n\r]/u.test(text)) return ['hex', 'text'];
+  // A directional override would show a stored 001 as 100.
+  if (/[^\P{Cc}\t\n\r]|[\u202a-\u202e\u2066-\u2069]/u.test(text)) return ['hex', 'text'];
   const object = parseJSON(text);
   return object === undefined ? ['text', 'hex'] : ['json', 'yaml', 'text', 'hex'];
 }

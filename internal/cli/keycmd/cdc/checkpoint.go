@@ -13,7 +13,6 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/session"
-	"github.com/kvorum/kvorum/internal/util/singlelock"
 )
 
 const (
@@ -72,7 +71,7 @@ func acquireCheckpoint(
 	ctx context.Context, c *client.Client, name, owner string, timeout time.Duration,
 	waiting func(holder string),
 ) (*checkpoint, error) {
-	s, err := session.Open(singlelock.Mark(ctx), c, session.Config{
+	s, err := session.Open(ctx, c, session.Config{
 		TTL: lockTTL, Notice: lockTTL / 4, RequestTimeout: timeout,
 	})
 	if err != nil {

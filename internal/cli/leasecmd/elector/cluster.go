@@ -13,7 +13,6 @@ import (
 	"github.com/kvorum/kvorum/client/session"
 	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/retry"
-	"github.com/kvorum/kvorum/internal/util/singlelock"
 )
 
 // Cluster is a Backend that stores an election in a Kvorum or etcd cluster. It is the same election
@@ -48,7 +47,7 @@ type clusterCandidate struct {
 // Campaign implements Backend.
 func (c Cluster) Campaign(ctx context.Context, self Candidate) (Leadership, error) {
 	// The session leaves the queue only to rejoin it at once, so a late request does no harm.
-	s, err := session.Open(singlelock.Mark(ctx), c.Client, session.Config{
+	s, err := session.Open(ctx, c.Client, session.Config{
 		TTL: c.TTL, Notice: c.TTL / 4, RequestTimeout: c.RequestTimeout,
 	})
 	if err != nil {

@@ -1,40 +1,84 @@
 package provision
 
 import (
-	"bytes"
+	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 
 	"filippo.io/age"
+
+	"github.com/kvorum/kvorum/internal/util/keyfile"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
-// decryptOnly retires the next key of a key file; see package place.
-const decryptOnly = "# kvorum: next-key-decrypts-only\n"
+// parseArchiveKeys returns an error for a key file with which a member would not start.
+func parseArchiveKeys(data []byte) (keyfile.File, error) {
+	f, err := keyfile.Parse(string(textutil.DecodeBOM(data)))
+	if err != nil {
+		return f, err
+	}
+	if len(f.Keys) == 0 {
+		return f, errors.New("it has no key")
+	}
+	_, err = age.ParseIdentities(strings.NewReader(f.Text))
+	return f, err
+}
 
-// loadArchiveKeys returns the content of archive.key, which it creates or rotates as requested.
+// checkArchiveKeys rejects an archive.key that is damaged, or has no key for new backups.
+func (d *directory) checkArchiveKeys() error {
+	data, err := os.ReadFile(d.path(archiveKey))
+	if isAbsent(err) || d.Settings["archive"] == "" {
+		return nil
+	}
+	var f keyfile.File
+	if err == nil {
+		f, err = parseArchiveKeys(data)
+	}
+	if err != nil {
+		return d.damaged(archiveKey, err)
+	}
+	if len(f.Active) == 0 && !d.request.RotateArchiveKey {
+		return fmt.Errorf("every key in %s is retired: add --rotate-archive-key",
+			d.path(archiveKey))
+	}
+	return nil
+}
+
+// loadArchiveKeys returns the members' archive.key. It creates or rotates the directory's as
+// needed.
 func (d *directory) loadArchiveKeys() ([]byte, error) {
-	file, err := d.readOrCreate(archiveKey, newArchiveKey)
+	data, err := d.readOrCreate(archiveKey, newArchiveKey)
+	if err != nil {
+		return nil, err
+	}
+	f, err := parseArchiveKeys(data)
 	if err != nil || !d.request.RotateArchiveKey {
-		return file, err
+		return []byte(f.Text), err
 	}
 	key, err := age.GenerateX25519Identity()
 	if err != nil {
 		return nil, err
 	}
-	file = fmt.Appendf(retireKeys(file), "%s\n", key)
-	return file, d.write(archiveKey, file)
+	data = fmt.Appendf(retireKeys(f), "%s\n", key)
+	return data, d.write(archiveKey, data)
 }
 
-// retireKeys marks every key of a key file with decryptOnly, and keeps its comments.
-func retireKeys(file []byte) (retired []byte) {
-	for line := range strings.Lines(string(file)) {
-		line = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff")) + "\n"
-		if isArchiveKey(line) {
-			retired = append(retired, decryptOnly...)
+func newArchiveKey() ([]byte, error) {
+	key, err := age.GenerateX25519Identity()
+	return fmt.Appendf(nil, "%s\n%s\n", keyfile.EncryptedOnly, key), err
+}
+
+// retireKeys marks every key of a key file as retired, and keeps its comments.
+func retireKeys(f keyfile.File) (retired []byte) {
+	for line := range strings.Lines(f.Text) {
+		line = strings.TrimSpace(line)
+		if slices.Contains(f.Keys, line) {
+			retired = append(retired, keyfile.DecryptsOnly+"\n"...)
 		}
-		if line != decryptOnly {
-			retired = append(retired, line...)
+		if line != keyfile.DecryptsOnly {
+			retired = append(retired, line+"\n"...)
 		}
 	}
 	return retired
@@ -42,44 +86,32 @@ func retireKeys(file []byte) (retired []byte) {
 
 // mergeKeyFiles returns a key file with the keys of all files. A rotation only adds keys, so the
 // file with the most keys is the latest, and decides which ones encrypt.
-func mergeKeyFiles(files [][]byte) []byte {
-	merged := slices.Clone(slices.MaxFunc(files, func(a, b []byte) int {
-		return len(archiveKeysIn(a)) - len(archiveKeysIn(b))
-	}))
-	for _, file := range files {
-		for _, key := range archiveKeysIn(file) {
-			if !bytes.Contains(merged, []byte(key)) {
-				merged = fmt.Appendf(merged, "\n%s%s\n", decryptOnly, key)
+func mergeKeyFiles(files []keyfile.File) []byte {
+	latest := slices.MaxFunc(files, func(a, b keyfile.File) int {
+		return len(a.Keys) - len(b.Keys)
+	})
+	merged := latest.Text
+	for _, f := range files {
+		for _, key := range f.Keys {
+			if !strings.Contains(merged, key) {
+				merged += fmt.Sprintf("\n%s\n%s\n", keyfile.DecryptsOnly, key)
 			}
 		}
 	}
-	return merged
+	return []byte(merged)
 }
 
-// retiredPublicKeys returns the public keys of those keys in a file that follow decryptOnly.
-func retiredPublicKeys(file []byte) (keys []string) {
-	for _, rest := range strings.Split(string(file), strings.TrimSpace(decryptOnly))[1:] {
-		following := archiveKeysIn([]byte(rest))
-		if len(following) == 0 {
+// retiredPublicKeys returns the public keys of the retired keys in a file.
+func retiredPublicKeys(f keyfile.File) (keys []string) {
+	for _, secret := range f.Keys {
+		if slices.Contains(f.Active, secret) {
 			continue
 		}
-		if key, err := age.ParseX25519Identity(following[0]); err == nil {
+		if key, err := age.ParseX25519Identity(secret); err == nil {
 			keys = append(keys, key.Recipient().String())
-		} else if key, err := age.ParseHybridIdentity(following[0]); err == nil {
+		} else if key, err := age.ParseHybridIdentity(secret); err == nil {
 			keys = append(keys, key.Recipient().String())
 		}
 	}
 	return keys
 }
-
-func archiveKeysIn(file []byte) (keys []string) {
-	for line := range strings.Lines(string(file)) {
-		line = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff"))
-		if isArchiveKey(line) {
-			keys = append(keys, line)
-		}
-	}
-	return keys
-}
-
-func isArchiveKey(line string) bool { return strings.HasPrefix(line, "AGE-SECRET-KEY-") }

@@ -1,6 +1,7 @@
 package provision
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -13,6 +14,8 @@ import (
 	"net"
 	"slices"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 const (
@@ -48,6 +51,7 @@ func (d *directory) loadAuthority(name string) (ca authority, err error) {
 	if err != nil {
 		return ca, err
 	}
+	ca.bundle = textutil.DecodeBOM(ca.bundle)
 	if ca.Certificate, err = d.loadPair(name); err != nil {
 		return ca, d.damaged(name+".crt", err)
 	}
@@ -119,7 +123,12 @@ func (d *directory) recordExpiry(c *x509.Certificate) {
 }
 
 func (d *directory) loadPair(name string) (tls.Certificate, error) {
-	return tls.LoadX509KeyPair(d.path(name+".crt"), d.path(name+".key"))
+	certificate, certErr := readText(d.path(name + ".crt"))
+	key, keyErr := readText(d.path(name + ".key"))
+	if err := cmp.Or(certErr, keyErr); err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(certificate, key)
 }
 
 // loadKey reads a private key, which it generates if the file does not exist.
@@ -135,7 +144,7 @@ func (d *directory) loadKey(name string) (crypto.Signer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if block, _ := pem.Decode(data); block != nil {
+	if block, _ := pem.Decode(textutil.DecodeBOM(data)); block != nil {
 		key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 		if signer, ok := key.(crypto.Signer); ok && err == nil {
 			return signer, nil

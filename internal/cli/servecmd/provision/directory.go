@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"crypto/rand"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,7 +15,6 @@ import (
 	"strings"
 	"time"
 
-	"filippo.io/age"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/util/diskerr"
@@ -41,6 +41,8 @@ type Result struct {
 	// IsNew is set if the request has created a cluster.
 	IsNew   bool      `json:"is_new,omitempty"`
 	Revoked []Removal `json:"revoked,omitempty"`
+	// Unrevoked repeats Request.Unrevoke.
+	Unrevoked []string `json:"unrevoked,omitempty"`
 	// PredatesRevocation is set if release 0.5.0 may have configured the members.
 	PredatesRevocation bool `json:"predates_revocation,omitempty"`
 	// Rotation is nil unless a CA rotation is in progress, or the request has finished one.
@@ -55,7 +57,10 @@ type directory struct {
 	request          Request
 	result           Result
 	clientCA, peerCA authority
-	ledger           ledger
+	// listSigners has clientCA and peerCA, and during a rotation the other CAs that have a key.
+	listSigners []authority
+	signed      []*x509.RevocationList // lists that need not be signed again
+	ledger      ledger
 	// formerMembers and revokedBefore are Members and the length of ledger.Revoked before the
 	// request.
 	formerMembers []Member
@@ -79,8 +84,7 @@ func Apply(dir string, r Request) (Result, error) {
 	lock, err := vfs.Default.Lock(d.path(".lock"))
 	if err != nil {
 		return Result{}, fmt.Errorf("failed to lock %s: %w: check that it is writable, and that "+
-			"no "+
-			"other \"kvorum init\" is running", dir, err)
+			"no other \"kvorum init\" is running", dir, err)
 	}
 	defer lock.Close()
 	err = d.update()
@@ -90,7 +94,7 @@ func Apply(dir string, r Request) (Result, error) {
 
 // plan loads the inventory, and applies the request to it in memory.
 func (d *directory) plan() (obsolete []string, _ error) {
-	d.inventory = inventory{Settings: make(map[string]string)}
+	d.inventory, d.result = inventory{Settings: make(map[string]string)}, Result{}
 	switch data, err := os.ReadFile(d.path(inventoryFile)); {
 	case errors.Is(err, fs.ErrNotExist):
 		entries, err := os.ReadDir(d.root)
@@ -121,11 +125,28 @@ func (d *directory) plan() (obsolete []string, _ error) {
 			return nil, d.missing(name, errors.Unwrap(err))
 		}
 	}
+	if err := d.loadLedger(); err != nil {
+		return nil, err
+	}
+	d.adoptCopies()
+	if err := cmp.Or(d.checkAuthorities(), d.checkArchiveKeys()); err != nil {
+		return nil, err
+	}
 	if err := d.planRotation(); err != nil {
 		return nil, err
 	}
+	if err := d.planUnrevoke(); err != nil {
+		return nil, err
+	}
 	d.formerMembers, d.result.IsNew = slices.Clone(d.Members), len(d.Created) == 0
-	return d.apply(d.request)
+	r := d.request
+	r.Remove = nil
+	for _, name := range d.request.Remove {
+		if _, wasRemoved := d.ledger.Removals[name]; d.lists(name) || !wasRemoved {
+			r.Remove = append(r.Remove, name)
+		}
+	}
+	return d.apply(r)
 }
 
 func (d *directory) update() error {
@@ -148,6 +169,9 @@ func (d *directory) update() error {
 		}
 	}
 	if err := d.saveInventory(); err != nil {
+		return err
+	}
+	if err := d.prepareStep(); err != nil {
 		return err
 	}
 	shared, err := d.loadShared()
@@ -197,6 +221,9 @@ func (d *directory) complete() error {
 // remove deletes a file or a member's directory. A member that the request adds again loses only
 // its private keys, which its former machine still has, and the script.
 func (d *directory) remove(name string) (err error) {
+	if err := os.RemoveAll(d.path(previousDir + "/" + name)); err != nil {
+		return err
+	}
 	if !slices.ContainsFunc(d.Members, func(m Member) bool { return m.Name == name }) {
 		return os.RemoveAll(d.path(name))
 	}
@@ -214,6 +241,9 @@ func (d *directory) loadShared() (files map[string][]byte, err error) {
 	if d.peerCA, err = d.loadSigner("peer-ca"); err != nil {
 		return nil, err
 	}
+	if err := d.loadListSigners(); err != nil {
+		return nil, err
+	}
 	files = map[string][]byte{"ca.crt": d.clientCA.bundle, "peer-ca.crt": d.peerCA.bundle}
 	if err := d.saveLedger(); err != nil {
 		return nil, err
@@ -226,11 +256,6 @@ func (d *directory) loadShared() (files map[string][]byte, err error) {
 		}
 	}
 	return files, d.saveInventory()
-}
-
-func newArchiveKey() ([]byte, error) {
-	key, err := age.GenerateX25519Identity()
-	return fmt.Appendf(nil, "# kvorum: encrypted-only\n%s\n", key), err
 }
 
 func (d *directory) saveInventory() error {

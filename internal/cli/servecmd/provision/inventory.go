@@ -24,13 +24,15 @@ import (
 type Request struct {
 	// Members has the form NAME=HOST[:PORT]. Remove names members or clients, and is applied first.
 	Members, Clients, Remove []string
+	// Unrevoke names removed members or clients, or certificate files. It is applied before Remove.
+	Unrevoke []string
 	// SANs are further hosts for all server certificates.
 	SANs []string
 	// Settings has values for the keys archive, witness and memory-budget of kvorum.yaml.
 	Settings map[string]string
 	// Renew reissues all certificates but those of the CAs.
 	Renew bool
-	// RotateCA is empty, or a step of a CA rotation, such as StepTrust.
+	// RotateCA is empty, or a step of a CA rotation, such as StepTrust, or StepUndo.
 	RotateCA string
 	// RotateArchiveKey adds a key for new backups, and keeps the others only for reading.
 	RotateArchiveKey bool
@@ -77,8 +79,9 @@ const (
 var (
 	memberName = regexp.MustCompile(`^\w([\w.-]{0,61}[\w-])?$`)
 	// A member's directory must not collide with another entry.
-	reservedName = regexp.MustCompile(`(?i)^` + clientsDir + `$|\.(crt|key|crl|json|env)$`)
-	clientName   = regexp.MustCompile(`^\w[\w.@-]{0,63}$`)
+	reservedName = regexp.MustCompile(`(?i)^` + clientsDir + `$|^` + previousDir +
+		`$|\.(crt|key|crl|json|env)$`)
+	clientName = regexp.MustCompile(`^\w[\w.@-]{0,63}$`)
 	// The last label starts with a letter, which rules out a mistyped IPv4 address.
 	hostName = regexp.MustCompile(`^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)*` +
 		`[a-z]([a-z0-9-]{0,61}[a-z0-9])?$`)
@@ -225,6 +228,17 @@ func (v *inventory) addMember(text string) error {
 			return usage.Errorf("member %s is at %s: to move it, add --remove %[1]s; if the "+
 				"cluster has never run, start again in a new directory", m.Name,
 				old.url(clientPort))
+		}
+	}
+	err = cmp.Or(v.checkAddress(m), v.checkUnused(m.Name))
+	v.Members = append(v.Members, m)
+	return err
+}
+
+// checkAddress returns an error if a new member's address does not suit those of the others.
+func (v *inventory) checkAddress(m Member) error {
+	for _, old := range v.Members {
+		switch {
 		case old.Host == m.Host && max(old.Port-m.Port, m.Port-old.Port) <= metricsPort:
 			return usage.Errorf("members %s and %s would use the same ports on %s: give each its "+
 				"own host, or ports that are at least 3 apart", old.Name, m.Name, m.Host)
@@ -233,9 +247,13 @@ func (v *inventory) addMember(text string) error {
 				"that all members can reach", old.Host, m.Host)
 		}
 	}
-	err = v.checkUnused(m.Name)
-	v.Members = append(v.Members, m)
-	return err
+	return nil
+}
+
+// lists reports whether a member or a client has a name.
+func (v *inventory) lists(name string) bool {
+	return slices.Contains(v.Clients, name) ||
+		slices.ContainsFunc(v.Members, func(m Member) bool { return m.Name == name })
 }
 
 // checkUnused ignores case, as some file systems do.

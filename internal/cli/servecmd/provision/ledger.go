@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 )
 
@@ -26,13 +27,28 @@ type ledger struct {
 	// Issued has the entries that would revoke all certificates which were ever stored at a path
 	// such as clients/app: the serial number and the tlsconfig.KeySerial of each.
 	Issued map[string][]serial `json:"issued"`
-	// Revoked only grows. An expired certificate stays listed, in case a clock is wrong.
+	// Revoked has the entries in effect. An expired certificate stays listed, in case a clock is
+	// wrong.
 	Revoked []revocation `json:"revoked"`
+	// Withdrawn has each revocation that has been withdrawn. It only grows.
+	Withdrawn []revocation `json:"withdrawn,omitempty"`
+	// Removals has the latest removal of each name. Release 0.6.0 recorded none.
+	Removals map[string]removal `json:"removals,omitempty"`
 }
 
 type revocation struct {
 	Serial serial    `json:"serial"`
 	Time   time.Time `json:"time"`
+	// Moved is set if the certificate is that of a member's former machine.
+	Moved bool `json:"moved,omitempty"`
+}
+
+// removal has what is needed to undo Request.Remove.
+type removal struct {
+	// Member is nil for a client.
+	Member *Member `json:"member,omitempty"`
+	// Issued has the entries that were moved from ledger.Issued to ledger.Revoked.
+	Issued map[string][]serial `json:"issued"`
 }
 
 // serial is a serial number in hexadecimal.
@@ -50,9 +66,39 @@ func (l *ledger) isRevoked(s serial) bool {
 	return slices.ContainsFunc(l.Revoked, func(r revocation) bool { return r.Serial == s })
 }
 
-func (l *ledger) revoke(s serial, now time.Time) {
-	if !l.isRevoked(s) {
-		l.Revoked = append(l.Revoked, revocation{s, now.UTC().Truncate(time.Second)})
+// withdrawnUntil returns the time of the latest withdrawn revocation of s, or the zero time.
+func (l *ledger) withdrawnUntil(s serial) (latest time.Time) {
+	for _, r := range l.Withdrawn {
+		if r.Serial == s && r.Time.After(latest) {
+			latest = r.Time
+		}
+	}
+	return latest
+}
+
+func (l *ledger) revoke(r revocation) {
+	if l.isRevoked(r.Serial) {
+		return
+	}
+	r.Time = r.Time.UTC().Truncate(time.Second)
+	// Members order the statements by their times, so no clock may put this before a withdrawal.
+	if withdrawn := l.withdrawnUntil(r.Serial); !r.Time.After(withdrawn) {
+		r.Time = withdrawn.Add(time.Second)
+	}
+	l.Revoked = append(l.Revoked, r)
+}
+
+// withdraw withdraws all revocations of s up to now, which another tool may have made too.
+func (l *ledger) withdraw(s serial, now time.Time) {
+	until := now.UTC().Truncate(time.Second)
+	if i := slices.IndexFunc(l.Revoked, func(r revocation) bool { return r.Serial == s }); i >= 0 {
+		if l.Revoked[i].Time.After(until) {
+			until = l.Revoked[i].Time
+		}
+		l.Revoked = slices.Delete(l.Revoked, i, i+1)
+	}
+	if until.After(l.withdrawnUntil(s)) {
+		l.Withdrawn = append(l.Withdrawn, revocation{Serial: s, Time: until})
 	}
 }
 
@@ -63,7 +109,7 @@ func certificatePaths(name string) []string {
 }
 
 func (d *directory) loadLedger() error {
-	d.ledger = ledger{Issued: make(map[string][]serial)}
+	d.ledger = ledger{Issued: make(map[string][]serial), Removals: make(map[string]removal)}
 	data, err := os.ReadFile(d.path(ledgerFile))
 	if errors.Is(err, fs.ErrNotExist) { // plan has checked that it never existed
 		d.ledger.Incomplete = len(d.Created) > 0
@@ -79,6 +125,11 @@ func (d *directory) loadLedger() error {
 	}
 	if err == nil && d.ledger.Issued == nil {
 		err = errors.New("required fields are missing")
+	}
+	for _, r := range slices.Concat(d.ledger.Revoked, d.ledger.Withdrawn) {
+		if err == nil && r.Serial.number() == nil {
+			err = fmt.Errorf("invalid serial number %q", r.Serial)
+		}
 	}
 	if err != nil {
 		return d.damaged(ledgerFile, err)
@@ -108,11 +159,20 @@ func (d *directory) recordCertificates() error {
 }
 
 func (l *ledger) record(path string, c *x509.Certificate) {
-	for _, s := range []serial{serialOf(c.SerialNumber), serialOf(tlsconfig.KeySerial(c))} {
-		if !slices.Contains(l.Issued[path], s) {
-			l.Issued[path] = append(l.Issued[path], s)
-		}
+	for _, s := range entriesOf(c) {
+		l.recordEntry(path, s)
 	}
+}
+
+func (l *ledger) recordEntry(path string, s serial) {
+	if !slices.Contains(l.Issued[path], s) {
+		l.Issued[path] = append(l.Issued[path], s)
+	}
+}
+
+// entriesOf returns the entries that revoke a certificate and its key.
+func entriesOf(c *x509.Certificate) []serial {
+	return []serial{serialOf(c.SerialNumber), serialOf(tlsconfig.KeySerial(c))}
 }
 
 func (d *directory) saveLedger() error {
@@ -126,11 +186,44 @@ func (d *directory) saveLedger() error {
 // readCertificates returns the valid certificates in a PEM file, and none if the file does not
 // exist.
 func readCertificates(path string) ([]*x509.Certificate, error) {
-	data, err := os.ReadFile(path)
+	data, err := readText(path)
 	if err != nil && !isAbsent(err) {
 		return nil, fmt.Errorf("failed to read a certificate: %w", err)
 	}
 	return parseCertificates(data), nil
+}
+
+// readTrusted returns the CAs in a file, which must have no other content that resembles one.
+func readTrusted(path string) ([]*x509.Certificate, error) {
+	data, err := readText(path)
+	if err != nil {
+		return nil, err
+	}
+	blocks, err := tlsconfig.DecodePEM(data)
+	if err != nil {
+		return nil, err
+	}
+	var all []*x509.Certificate
+	for _, block := range blocks {
+		if block.Type != "CERTIFICATE" {
+			continue
+		}
+		ca, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, ca)
+	}
+	if len(all) == 0 {
+		return nil, errors.New("it has no certificate")
+	}
+	return all, nil
+}
+
+// readText reads a file as a member does, which accepts the byte order mark of a Windows editor.
+func readText(path string) ([]byte, error) {
+	data, err := os.ReadFile(path)
+	return textutil.DecodeBOM(data), err
 }
 
 // isAbsent also covers a path below a file, as for a client with the name of a file.

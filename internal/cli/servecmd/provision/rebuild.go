@@ -14,6 +14,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/node/config"
+	"github.com/kvorum/kvorum/internal/util/keyfile"
+	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -27,6 +29,9 @@ type memberCopy struct {
 	token  string
 	config *config.Config
 	files  map[string][]byte
+	// keys and entries are the content of archiveKey and revokedFile, if the member has those.
+	keys    *keyfile.File
+	entries map[string]tlsconfig.Entry
 }
 
 // memberCredentials are the files that a member keeps until StepSwitch.
@@ -35,7 +40,7 @@ var memberCredentials = []string{
 }
 
 // planRebuild reads the copies below Request.RebuildFrom. It derives the inventory from them,
-// unless an interrupted run has saved it.
+// unless an earlier run has saved it.
 func (d *directory) planRebuild() (err error) {
 	if d.request.RebuildFrom == "" {
 		return nil
@@ -90,12 +95,15 @@ func readCopy(dir string) (c memberCopy, err error) {
 	required := append([]string{"kvorum.yaml", "ca.crt", "peer-ca.crt"}, memberCredentials...)
 	optional := []string{"kvorum.yaml.base", revokedFile, archiveKey}
 	for _, name := range slices.Concat(required, optional) {
-		data, err := os.ReadFile(filepath.Join(dir, name))
+		data, err := readText(filepath.Join(dir, name))
 		if err == nil {
 			c.files[name] = data
 		} else if !isAbsent(err) || slices.Contains(required, name) {
 			return c, err
 		}
+	}
+	if err := c.parseFiles(dir); err != nil {
+		return c, err
 	}
 	c.config, err = config.Load(config.Input{
 		Arguments: []string{"--config-file", filepath.Join(dir, "kvorum.yaml")},
@@ -125,6 +133,29 @@ func readCopy(dir string) (c memberCopy, err error) {
 	return c, errors.New(dir + "/peer-ca.crt has no CA from \"kvorum init\"")
 }
 
+// parseFiles rejects a file whose damage would cost the directory a CA, a key or a revocation.
+func (c *memberCopy) parseFiles(dir string) (err error) {
+	for _, name := range authorityNames {
+		path := filepath.Join(dir, name+".crt")
+		if _, err := readTrusted(path); err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+	}
+	if data, found := c.files[archiveKey]; found {
+		keys, err := parseArchiveKeys(data)
+		if err != nil {
+			return fmt.Errorf("%s: %w", filepath.Join(dir, archiveKey), err)
+		}
+		c.keys = &keys
+	}
+	lists, err := readLists(dir)
+	if err != nil {
+		return err
+	}
+	c.entries, err = tlsconfig.ParseEntries(lists...)
+	return err
+}
+
 func (d *directory) deriveInventory() {
 	d.inventory = inventory{
 		Token: d.copies[0].token, Clients: []string{auth.Root}, Settings: make(map[string]string),
@@ -132,7 +163,6 @@ func (d *directory) deriveInventory() {
 		Rotation: rotation{Step: StepTrust, Keyless: true, Rebuilt: true},
 	}
 	for _, c := range d.copies {
-		d.Members = append(d.Members, c.Member)
 		d.RootPassword = cmp.Or(d.RootPassword, c.config.Text("initial-root-password"))
 		if !c.Joins {
 			d.InitialCluster = cmp.Or(d.InitialCluster, c.config.Text("initial-cluster"))
@@ -143,13 +173,55 @@ func (d *directory) deriveInventory() {
 			}
 		}
 		d.KubernetesShares = d.KubernetesShares || c.config.Bool("kubernetes-shares")
+	}
+	d.RootPassword = cmp.Or(d.RootPassword, rand.Text())
+}
+
+// adoptCopies adds the members and the revocations of the copies. A later run can thereby add a
+// member that was down during the first.
+func (d *directory) adoptCopies() {
+	if len(d.copies) == 0 {
+		return
+	}
+	d.copies = slices.DeleteFunc(d.copies, func(c memberCopy) bool {
+		_, wasRemoved := d.ledger.Removals[c.Name]
+		return wasRemoved
+	})
+	for _, c := range d.copies {
+		d.revokeAsIn(c)
+		if d.lists(c.Name) {
+			continue
+		}
+		d.Members = append(d.Members, c.Member)
 		d.SANs = append(d.SANs, c.extraHosts()...)
 		d.retire(parseCertificates(c.files["ca.crt"]))
 		d.retire(parseCertificates(c.files["peer-ca.crt"]))
 	}
 	d.SANs = slices.Compact(slices.Sorted(slices.Values(d.SANs)))
 	d.Rotation.Retired = slices.Compact(slices.Sorted(slices.Values(d.Rotation.Retired)))
-	d.RootPassword = cmp.Or(d.RootPassword, rand.Text())
+	d.warnOfMissingCopies()
+}
+
+// warnOfMissingCopies reports the members that the copies name, but that have no copy themselves.
+// It is no error, because they may have been removed since.
+func (d *directory) warnOfMissingCopies() {
+	var missing []string
+	for _, c := range d.copies {
+		peers := c.config.Text("initial-cluster") + "," + c.config.Text("join")
+		for peer := range strings.SplitSeq(peers, ",") {
+			_, host, found := strings.Cut(peer, "https://")
+			hasHost := func(m Member) bool { return m.PeerURL() == "https://"+host }
+			if found && !slices.ContainsFunc(d.Members, hasHost) {
+				missing = append(missing, host)
+			}
+		}
+	}
+	missing = slices.Compact(slices.Sorted(slices.Values(missing)))
+	if len(missing) > 0 {
+		d.warn("there is no copy of the members at %s: if \"kvorum member list\" has them, add "+
+			"their copies and repeat this command, or --rotate-ca %s will cut them off",
+			strings.Join(missing, ", "), StepSwitch)
+	}
 }
 
 // extraHosts returns the values of --san with which the server certificate was issued.
@@ -165,13 +237,23 @@ func (c memberCopy) extraHosts() (hosts []string) {
 	})
 }
 
-// revokeAsInCopies adds the revocations of the lost directory to the ledger.
-func (d *directory) revokeAsInCopies() {
-	for _, c := range d.copies {
-		for _, list := range parseLists(c.files[revokedFile]) {
-			for _, entry := range list.RevokedCertificateEntries {
-				d.ledger.revoke(serialOf(entry.SerialNumber), entry.RevocationTime)
-			}
+// revokeAsIn adds the revocations and withdrawals of the lost directory to the ledger, unless that
+// has a later one.
+func (d *directory) revokeAsIn(c memberCopy) {
+	for _, text := range slices.Sorted(maps.Keys(c.entries)) {
+		s, entry := serial(text), c.entries[text]
+		isRevokedLater := slices.ContainsFunc(d.ledger.Revoked, func(r revocation) bool {
+			return r.Serial == s && r.Time.After(entry.Time)
+		})
+		switch {
+		case isRevokedLater || !entry.Time.After(d.ledger.withdrawnUntil(s)):
+		case entry.Withdrawn:
+			d.ledger.withdraw(s, entry.Time)
+		default:
+			d.ledger.Revoked = slices.DeleteFunc(d.ledger.Revoked, func(r revocation) bool {
+				return r.Serial == s && r.Time.Before(entry.Time)
+			})
+			d.ledger.revoke(revocation{Serial: s, Time: entry.Time})
 		}
 	}
 }
@@ -181,46 +263,73 @@ func (d *directory) writeCopies() error {
 	if len(d.copies) == 0 {
 		return nil
 	}
-	files := make(map[string][]byte)
-	var keyFiles [][]byte
-	for _, c := range d.copies {
-		for _, name := range memberCredentials {
-			files[c.Name+"/"+name] = c.files[name]
-		}
-		// The base lacks the machine's own settings, which install.sh keeps apart.
-		files[c.Name+"/kvorum.yaml"] = c.files["kvorum.yaml"]
-		if base, found := c.files["kvorum.yaml.base"]; found {
-			files[c.Name+"/kvorum.yaml"] = base
-		}
-		if keys, found := c.files[archiveKey]; found {
-			keyFiles = append(keyFiles, keys)
-		}
-		for _, name := range authorityNames {
-			files[name+".crt"] = appendMissingCAs(files[name+".crt"], c.files[name+".crt"])
-		}
-	}
-	if len(keyFiles) > 0 {
-		files[archiveKey] = mergeKeyFiles(keyFiles)
-	}
 	if err := d.saveInventory(); err != nil {
 		return err
 	}
+	for _, c := range d.copies {
+		files := make(map[string][]byte)
+		for _, name := range memberCredentials {
+			files[name] = c.files[name]
+		}
+		// The base lacks the machine's own settings, which install.sh keeps apart.
+		files["kvorum.yaml"] = c.files["kvorum.yaml"]
+		if base, found := c.files["kvorum.yaml.base"]; found {
+			files["kvorum.yaml"] = base
+		}
+		for _, name := range slices.Sorted(maps.Keys(files)) {
+			create := func() ([]byte, error) { return files[name], nil }
+			if _, err := d.readOrCreate(c.Name+"/"+name, create); err != nil {
+				return err
+			}
+		}
+	}
+	if err := d.mergeArchiveKeys(); err != nil {
+		return err
+	}
 	// Until the last of these exists, plan rejects a run without the copies.
-	last := "peer-ca.crt"
-	names := slices.Sorted(maps.Keys(files))
-	names = slices.DeleteFunc(names, func(name string) bool { return name == last })
-	for _, name := range append(names, last) {
-		_, err := d.readOrCreate(name, func() ([]byte, error) { return files[name], nil })
-		if err != nil {
+	for _, name := range []string{"ca.crt", "peer-ca.crt"} {
+		bundle, err := readText(d.path(name))
+		if err != nil && !isAbsent(err) {
+			return err
+		}
+		for _, c := range d.copies {
+			bundle = appendMissingCAs(bundle, c.files[name])
+		}
+		if err := d.write(name, bundle); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
+// mergeArchiveKeys adds the keys of the copies to archiveKey.
+func (d *directory) mergeArchiveKeys() error {
+	var files []keyfile.File
+	data, err := os.ReadFile(d.path(archiveKey))
+	if err == nil {
+		files = make([]keyfile.File, 1)
+		files[0], err = parseArchiveKeys(data)
+	}
+	if err != nil && !isAbsent(err) {
+		return d.damaged(archiveKey, err)
+	}
+	for _, c := range d.copies {
+		if c.keys != nil {
+			files = append(files, *c.keys)
+		}
+	}
+	if len(files) == 0 {
+		return nil
+	}
+	return d.write(archiveKey, mergeKeyFiles(files))
+}
+
 func appendMissingCAs(bundle, more []byte) []byte {
 	for _, ca := range parseCertificates(more) {
 		if !slices.ContainsFunc(parseCertificates(bundle), ca.Equal) {
+			if len(bundle) > 0 && bundle[len(bundle)-1] != '\n' {
+				bundle = append(bundle, '\n')
+			}
 			bundle = append(bundle, encodePEM("CERTIFICATE", ca.Raw)...)
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"crypto"
 	"crypto/rand"
 	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
 	"encoding/pem"
 	"fmt"
 	"math/big"
@@ -17,45 +19,70 @@ import (
 // revokedFile has the revocation lists of both CAs. The members' listSetting names it.
 const (
 	revokedFile = "revoked.crl"
+	// joiningFile is the revokedFile of a machine's first installation, if it must differ.
+	joiningFile = "revoked-joining.crl"
 	listSetting = "shared-crl-file"
 )
 
 // revokeRemoved revokes every certificate of the members and clients that the request removes. The
 // ledger is durable before their files are deleted.
 func (d *directory) revokeRemoved() error {
-	if err := d.loadLedger(); err != nil {
-		return err
-	}
 	if err := d.recordCertificates(); err != nil {
 		return err
 	}
-	d.revokeAsInCopies()
 	d.revokedBefore = len(d.ledger.Revoked)
 	for _, name := range d.request.Remove {
-		isRecorded := false
-		for _, path := range certificatePaths(name) {
-			for _, s := range d.ledger.Issued[path] {
-				d.ledger.revoke(s, d.request.Now)
-				isRecorded = true
-			}
-			delete(d.ledger.Issued, path)
-		}
-		if !isRecorded {
-			d.warn("cannot revoke the certificates of %s, because the directory has no record of "+
-				"any: if one has leaked, rotate the CAs with --rotate-ca", name)
-			continue
-		}
-		removal := d.describeRemoval(name)
-		d.result.Revoked = append(d.result.Revoked, removal)
-		if removal.Partial && !slices.Contains(d.Rotation.Unrevoked, name) {
-			d.Rotation.Unrevoked = append(d.Rotation.Unrevoked, name)
-		}
+		d.revokeName(name)
 	}
 	d.result.PredatesRevocation = d.ledger.Incomplete
 	if len(d.Created) == 0 { // a new directory must get its inventory first
 		return nil
 	}
 	return d.saveLedger()
+}
+
+func (d *directory) revokeName(name string) {
+	described, record := d.describeRemoval(name), removal{Issued: make(map[string][]serial)}
+	for _, path := range certificatePaths(name) {
+		for _, s := range d.ledger.Issued[path] {
+			d.ledger.revoke(revocation{s, d.request.Now, described.Moved})
+			record.Issued[path] = append(record.Issued[path], s)
+		}
+		delete(d.ledger.Issued, path)
+	}
+	if len(record.Issued) == 0 {
+		if _, isRepeated := d.ledger.Removals[name]; !isRepeated {
+			d.warn("cannot revoke the certificates of %s, because the directory has no record of "+
+				"any: if one has leaked, rotate the CAs with --rotate-ca", name)
+		}
+		return
+	}
+	// A run that was interrupted after saving the ledger has moved the earlier certificates.
+	if earlier := d.ledger.Removals[name]; earlier.overlaps(record) {
+		for path, entries := range earlier.Issued {
+			entries = slices.Concat(entries, record.Issued[path])
+			record.Issued[path] = slices.Compact(slices.Sorted(slices.Values(entries)))
+		}
+	}
+	hasName := func(m Member) bool { return m.Name == name }
+	if i := slices.IndexFunc(d.formerMembers, hasName); i >= 0 {
+		record.Member = &d.formerMembers[i]
+	}
+	d.ledger.Removals[name] = record
+	d.result.Revoked = append(d.result.Revoked, described)
+	if described.Partial && !slices.Contains(d.Rotation.Unrevoked, name) {
+		d.Rotation.Unrevoked = append(d.Rotation.Unrevoked, name)
+	}
+}
+
+func (r removal) overlaps(other removal) bool {
+	for path, entries := range r.Issued {
+		isShared := func(s serial) bool { return slices.Contains(other.Issued[path], s) }
+		if slices.ContainsFunc(entries, isShared) {
+			return true
+		}
+	}
+	return false
 }
 
 // Removal describes a member or a client whose certificates a request has revoked.
@@ -84,31 +111,35 @@ func (d *directory) describeRemoval(name string) Removal {
 }
 
 // writeLists writes revokedFile to the directory and to those of the members.
+//
+// The former machine of a moved member serves until the new one has replaced it. A new machine must
+// not bring that revocation along, whichever member it replaces. It gets the complete lists from
+// its peers, once the operator has installed them on one.
 func (d *directory) writeLists() error {
-	current, err := d.signLists(d.ledger.Revoked)
-	if err != nil {
-		return err
-	}
-	if err := d.write(revokedFile, current); err != nil {
-		return err
-	}
+	all := d.ledger.Revoked
+	isMoved := func(r revocation) bool { return r.Moved }
+	withoutMoves := slices.DeleteFunc(slices.Clone(all), isMoved)
 	// If all members have moved, the cluster is restored, and no other member could bring the list.
 	anyStays := slices.ContainsFunc(d.Members, func(m Member) bool { return !d.hasMoved(m) })
 	for _, m := range d.Members {
-		lists := current
-		// The former machine of a moved member serves until the new one has replaced it. If the new
-		// one brought the revocation along, it would cut that voter off too early.
+		own := all
 		if d.hasMoved(m) && anyStays {
-			lists, err = d.signLists(d.ledger.Revoked[:d.revokedBefore])
-			if err != nil {
-				return err
-			}
+			own = all[:d.revokedBefore]
 		}
-		if err := d.write(m.Name+"/"+revokedFile, lists); err != nil {
+		err := d.writeList(m.Name+"/"+revokedFile, own)
+		if err != nil {
+			return err
+		}
+		if m.Joins && anyStays && len(withoutMoves) < len(all) {
+			err = d.writeList(m.Name+"/"+joiningFile, withoutMoves)
+		} else {
+			err = os.RemoveAll(d.path(m.Name + "/" + joiningFile))
+		}
+		if err != nil {
 			return err
 		}
 	}
-	return nil
+	return d.writeList(revokedFile, all)
 }
 
 func (d *directory) hasMoved(m Member) bool {
@@ -129,36 +160,86 @@ func (d *directory) withListSetting(m Member, text []byte) ([]byte, error) {
 	return withSettings(text, map[string]string{listSetting: configDir + "/" + revokedFile}), nil
 }
 
-// signLists returns a list from each CA, in PEM. Each has all entries, and members do not match an
-// entry's issuer. A new CA can therefore revoke the certificates of one whose key is lost.
-func (d *directory) signLists(revoked []revocation) (lists []byte, _ error) {
-	template := &x509.RevocationList{
-		Number:     big.NewInt(int64(len(revoked)) + 1),
+// writeList writes a file with the lists of each of d.listSigners, in PEM. Each has all entries. A
+// new CA can revoke the certificates of one whose key is lost, because the entry for a key matches
+// under any issuer.
+func (d *directory) writeList(name string, revoked []revocation) error {
+	// Signatures are random, so signing a list again would change the file on every run.
+	written, _ := os.ReadFile(d.path(name))
+	d.signed = append(d.signed, parseLists(written)...)
+	var file []byte
+	for _, ca := range d.listSigners {
+		for _, template := range d.listTemplates(revoked) {
+			i := slices.IndexFunc(d.signed, func(l *x509.RevocationList) bool {
+				return sameEntries(l, template) && l.CheckSignatureFrom(listIssuer(ca)) == nil
+			})
+			if i < 0 {
+				i = len(d.signed)
+				if err := d.signList(template, ca); err != nil {
+					return fmt.Errorf("failed to sign %s: %w", name, err)
+				}
+			}
+			file = append(file, encodePEM("X509 CRL", d.signed[i].Raw)...)
+		}
+	}
+	return d.write(name, file)
+}
+
+// signList appends a list to d.signed.
+func (d *directory) signList(template *x509.RevocationList, ca authority) error {
+	// The CA is offline, so a list must not expire before the next revocation.
+	template.NextUpdate = ca.Leaf.NotAfter
+	der, err := x509.CreateRevocationList(rand.Reader, template, listIssuer(ca),
+		ca.PrivateKey.(crypto.Signer))
+	if err != nil {
+		return err
+	}
+	list, err := x509.ParseRevocationList(der)
+	d.signed = append(d.signed, list)
+	return err
+}
+
+// deltaOfFirstList is the extension of a list that has all changes since the empty list number 1.
+var deltaOfFirstList = pkix.Extension{
+	Id: asn1.ObjectIdentifier{2, 5, 29, 27}, Critical: true, Value: []byte{asn1.TagInteger, 1, 1},
+}
+
+// listTemplates returns the complete list. If there are withdrawals, it also returns a delta list,
+// which is the only kind in which RFC 5280 allows them (5.3.1).
+func (d *directory) listTemplates(revoked []revocation) []*x509.RevocationList {
+	complete := &x509.RevocationList{
+		// A withdrawal replaces a revocation, and must raise the number too.
+		Number:     big.NewInt(int64(1 + len(revoked) + 2*len(d.ledger.Withdrawn))),
 		ThisUpdate: d.request.Now.Add(-clockSkew),
 	}
 	for _, r := range revoked {
-		if r.Serial.number() == nil {
-			return nil, d.damaged(ledgerFile, fmt.Errorf("invalid serial number %q", r.Serial))
-		}
-		template.RevokedCertificateEntries = append(template.RevokedCertificateEntries,
+		complete.RevokedCertificateEntries = append(complete.RevokedCertificateEntries,
 			x509.RevocationListEntry{SerialNumber: r.Serial.number(), RevocationTime: r.Time})
 	}
-	written, _ := os.ReadFile(d.path(revokedFile)) // without it, the lists are signed again
-	for _, ca := range []authority{d.clientCA, d.peerCA} {
-		der := findList(written, ca, template)
-		if der == nil {
-			// The CA is offline, so a list must not expire before the next revocation.
-			template.NextUpdate = ca.Leaf.NotAfter
-			var err error
-			der, err = x509.CreateRevocationList(rand.Reader, template, listIssuer(ca),
-				ca.PrivateKey.(crypto.Signer))
-			if err != nil {
-				return nil, fmt.Errorf("failed to sign %s: %w", revokedFile, err)
-			}
+	delta := *complete
+	delta.ExtraExtensions = []pkix.Extension{deltaOfFirstList}
+	delta.RevokedCertificateEntries = slices.Clone(complete.RevokedCertificateEntries)
+	for _, r := range d.ledger.Withdrawn {
+		if !d.ledger.isRevoked(r.Serial) && r.Time.Equal(d.ledger.withdrawnUntil(r.Serial)) {
+			delta.RevokedCertificateEntries = append(delta.RevokedCertificateEntries,
+				x509.RevocationListEntry{
+					SerialNumber: r.Serial.number(), RevocationTime: r.Time,
+					ReasonCode: tlsconfig.RemoveFromCRL,
+				})
 		}
-		lists = append(lists, encodePEM("X509 CRL", der)...)
 	}
-	return lists, nil
+	if sameEntries(complete, &delta) {
+		return []*x509.RevocationList{complete}
+	}
+	return []*x509.RevocationList{complete, &delta}
+}
+
+func sameEntries(a, b *x509.RevocationList) bool {
+	return slices.EqualFunc(a.RevokedCertificateEntries, b.RevokedCertificateEntries,
+		func(x, y x509.RevocationListEntry) bool {
+			return x.SerialNumber.Cmp(y.SerialNumber) == 0 && x.ReasonCode == y.ReasonCode &&
+				x.RevocationTime.Equal(y.RevocationTime)
+		})
 }
 
 // listIssuer lets a CA from another tool sign a list. OpenSSL omits the key usage by default, which
@@ -170,21 +251,6 @@ func listIssuer(ca authority) *x509.Certificate {
 		issuer.SubjectKeyId = tlsconfig.KeySerial(ca.Leaf).Bytes()
 	}
 	return &issuer
-}
-
-// findList returns the CA's list in a file if it has the entries of want. Signatures are random, so
-// signing it again would change the file on every run.
-func findList(file []byte, ca authority, want *x509.RevocationList) (der []byte) {
-	sameSerial := func(a, b x509.RevocationListEntry) bool {
-		return a.SerialNumber.Cmp(b.SerialNumber) == 0
-	}
-	for _, list := range parseLists(file) {
-		if list.CheckSignatureFrom(listIssuer(ca)) == nil && slices.EqualFunc(
-			list.RevokedCertificateEntries, want.RevokedCertificateEntries, sameSerial) {
-			return list.Raw
-		}
-	}
-	return nil
 }
 
 func parseLists(file []byte) (all []*x509.RevocationList) {

@@ -45,24 +45,18 @@ func certificate(t *testing.T, name string) *x509.Certificate {
 	return all[0]
 }
 
-// lists reports whether a member's lists have an entry, and checks that its CAs have signed them.
+// lists reports whether a member's lists have an entry for both kinds of port.
 func lists(t *testing.T, member string, entry *big.Int) bool {
 	t.Helper()
-	files, found := contents(t), 0
-	for i, list := range parseLists([]byte(files[member+"/"+revokedFile])) {
-		trusted := parseCertificates([]byte(files[member+"/"+authorityNames[i]+".crt"]))
-		if !slices.ContainsFunc(trusted, func(ca *x509.Certificate) bool {
-			return list.CheckSignatureFrom(ca) == nil
-		}) {
-			t.Fatalf("%s does not trust its list %d", member, i)
-		}
-		for _, e := range list.RevokedCertificateEntries {
-			if e.SerialNumber.Cmp(entry) == 0 {
-				found++
-			}
+	for _, name := range authorityNames {
+		o := tlsconfig.Options{TrustedCAFile: member + "/" + name + ".crt"}
+		shared := tlsconfig.NewSharedLists(o, member+"/"+revokedFile)
+		must(t, shared.Reload())
+		if !slices.Contains(shared.Entries(), entry.Text(16)) {
+			return false
 		}
 	}
-	return found == len(authorityNames)
+	return true
 }
 
 func TestRemovalRevokesEveryCertificate(t *testing.T) {
@@ -123,6 +117,52 @@ func TestMovedMemberDoesNotCutOffItsFormerMachine(t *testing.T) {
 	if !lists(t, "a", former) {
 		t.Error("a cluster on new machines lacks the revocation")
 	}
+}
+
+func TestSuccessorsDoNotRevokeEachOthersFormerMachines(t *testing.T) {
+	create(t)
+	client := certificate(t, "clients/app").SerialNumber
+	change(t, Request{Remove: []string{"a", "app"}, Members: []string{"a=10.0.0.8"}})
+	change(t, Request{Remove: []string{"b"}, Members: []string{"b=10.0.0.9"}})
+	for _, name := range []string{"a", "b"} {
+		entries, err := tlsconfig.ParseEntries([]byte(contents(t)[name+"/"+joiningFile]))
+		if _, found := entries[client.Text(16)]; err != nil || !found || len(entries) != 2 {
+			t.Errorf("%s joins with %v (%v), want only the client's entries", name, entries, err)
+		}
+	}
+}
+
+func TestUnrevoke(t *testing.T) {
+	create(t)
+	leaked := certificate(t, "clients/app").SerialNumber
+	change(t, Request{Remove: []string{"app"}, Clients: []string{"app"}})
+	client, member := certificate(t, "clients/app"), certificate(t, "b/peer")
+	must(t, os.WriteFile("../b.crt", []byte(contents(t)["b/peer.crt"]), 0o600))
+	expect := func(r Request, clientIsRevoked, memberIsRevoked bool) {
+		t.Helper()
+		change(t, r)
+		if written := change(t, r).Written; len(written) > 0 {
+			t.Errorf("repeating %+v wrote %q", r, written)
+		}
+		if lists(t, "a", tlsconfig.KeySerial(client)) != clientIsRevoked ||
+			lists(t, "a", member.SerialNumber) != memberIsRevoked || !lists(t, "a", leaked) {
+			t.Errorf("wrong entries after %+v", r)
+		}
+	}
+	for range 2 { // all within one second
+		expect(Request{Remove: []string{"app", "b"}}, true, true)
+		expect(Request{Unrevoke: []string{"app"}}, false, true)
+		expect(Request{Unrevoke: []string{"../b.crt"}}, false, false)
+		expect(Request{Unrevoke: []string{"b"}}, false, false)
+	}
+	checkConfig(t, "b", map[string]string{"advertise-client-urls": "https://kv.example.com:2379"})
+
+	_, err := Apply("../other", example())
+	must(t, err)
+	for _, target := range []string{"typo", "../other/clients/app.crt"} {
+		rejects(t, Request{Unrevoke: []string{target}})
+	}
+	rejects(t, Request{Unrevoke: []string{"app"}, Remove: []string{"app"}})
 }
 
 func TestDirectoryWithoutLedger(t *testing.T) {

@@ -47,6 +47,8 @@ type rotation struct {
 	// lost. Unrevoked names the clients that have been removed in spite of that.
 	Rebuilt   bool     `json:"rebuilt,omitempty"`
 	Unrevoked []string `json:"unrevoked,omitempty"`
+	// Undoing is set from StepUndo until the files of Step, which may be "", have been written.
+	Undoing bool `json:"undoing,omitempty"`
 }
 
 func (r rotation) inProgress() bool { return r.Step == StepTrust || r.Step == StepSwitch }
@@ -70,14 +72,20 @@ func (d *directory) planRotation() error {
 	previous := map[string]string{StepSwitch: StepTrust, StepFinish: StepSwitch}
 	switch {
 	case requested == "" || requested == current:
+	case requested == StepUndo:
+		if err := d.planUndo(); err != nil {
+			return err
+		}
 	case requested != StepTrust && previous[requested] == "":
-		return usage.Errorf("invalid --rotate-ca %q: expected %s, %s or %s", requested, StepTrust,
-			StepSwitch, StepFinish)
+		return usage.Errorf("invalid --rotate-ca %q: expected %s, %s, %s or %s", requested,
+			StepTrust, StepSwitch, StepFinish, StepUndo)
 	case len(d.Created) == 0:
 		return usage.Errorf("%s has no CA to rotate: check the directory's name", d.root)
+	case d.Rotation.Undoing:
+		return usage.Errorf("--rotate-ca %s was interrupted: first run it again", StepUndo)
 	case requested == StepTrust && current != "" && !d.Rotation.isComplete():
-		return usage.Errorf("a CA rotation is in progress: complete it with --rotate-ca %s",
-			StepFinish)
+		return usage.Errorf("a CA rotation is in progress: complete it with --rotate-ca %s, or "+
+			"return to the previous step with --rotate-ca %s", StepFinish, StepUndo)
 	case requested == StepTrust:
 		if err := d.beginRotation(); err != nil {
 			return err
@@ -91,7 +99,27 @@ func (d *directory) planRotation() error {
 	r := d.request
 	if d.Rotation.keepsCertificates() && (r.Renew || len(r.Members)+len(r.SANs) > 0) {
 		return usage.Errorf("the old CAs cannot sign, and clients may not trust the new ones yet: "+
-			"run --rotate-ca %s before you renew certificates or add members", StepSwitch)
+			"run --rotate-ca %s before you renew certificates or add members; to add a member "+
+			"that a rebuild has left out, repeat --rebuild-from with its copy", StepSwitch)
+	}
+	return nil
+}
+
+// checkAuthorities rejects a CA file from which a step would silently drop a CA.
+func (d *directory) checkAuthorities() error {
+	for _, name := range authorityNames {
+		trusted, err := readTrusted(d.path(name + ".crt"))
+		if isAbsent(err) { // plan has checked that it will be created
+			continue
+		}
+		isRetired := func(ca *x509.Certificate) bool { return !d.Rotation.keeps(ca) }
+		isSettled := d.Rotation.inProgress() && d.Rotation.Written
+		if err == nil && isSettled && !slices.ContainsFunc(trusted, isRetired) {
+			err = errors.New("it lacks the CA that the rotation replaces")
+		}
+		if err != nil {
+			return d.damaged(name+".crt", err)
+		}
 	}
 	return nil
 }
@@ -99,12 +127,9 @@ func (d *directory) planRotation() error {
 func (d *directory) beginRotation() error {
 	d.Rotation = rotation{Step: StepTrust}
 	for _, name := range authorityNames {
-		trusted, err := readCertificates(d.path(name + ".crt"))
+		trusted, err := readTrusted(d.path(name + ".crt"))
 		if err != nil {
-			return err
-		}
-		if len(trusted) == 0 {
-			return d.damaged(name+".crt", errors.New("it has no certificate"))
+			return d.damaged(name+".crt", err)
 		}
 		_, err = os.Stat(d.path(name + ".key"))
 		if err != nil && !isAbsent(err) {
@@ -132,7 +157,7 @@ func fingerprint(c *x509.Certificate) string { return health.Fingerprint(c.Raw) 
 // mayLack reports whether a file in Created is not needed, because a rotation replaces it.
 func (d *directory) mayLack(name string) bool {
 	if strings.HasPrefix(name, nextPrefix) {
-		return d.Rotation.Step == StepFinish
+		return d.Rotation.Step == StepFinish || d.Rotation.Undoing
 	}
 	if len(d.copies) > 0 && filepath.Ext(name) == ".crt" { // writeCopies creates it
 		return true
@@ -146,7 +171,7 @@ func isAuthorityKey(name string) bool { return name == "ca.key" || name == "peer
 // loadSigner applies the current step to the files of a CA, and returns the CA that signs.
 func (d *directory) loadSigner(name string) (authority, error) {
 	if d.Rotation.Step == StepFinish && !d.Rotation.Written {
-		if err := d.finishRotation(name); err != nil {
+		if err := d.endRotation(name, d.Rotation.Retired); err != nil {
 			return authority{}, err
 		}
 	}
@@ -176,8 +201,34 @@ func (d *directory) loadSigner(name string) (authority, error) {
 	return next, cmp.Or(d.write(name+".crt", next.bundle), d.write(name+".key", key))
 }
 
-func (d *directory) finishRotation(name string) error {
-	remaining, err := d.trustedExcept(name, d.Rotation.Retired)
+// loadListSigners sets d.listSigners. A member that has missed a step trusts only one of the CAs of
+// a rotation, and only the CA that has revoked a certificate can withdraw that.
+func (d *directory) loadListSigners() error {
+	d.listSigners = []authority{d.clientCA, d.peerCA}
+	if !d.Rotation.inProgress() || d.Rotation.Keyless {
+		return nil
+	}
+	prefix := nextPrefix
+	if d.Rotation.Step == StepSwitch {
+		prefix = previousDir + "/"
+	}
+	for _, name := range authorityNames {
+		pair, err := d.loadPair(prefix + name)
+		switch {
+		case isAbsent(err): // release 0.6.0 kept no previousDir
+		case err != nil:
+			return d.damaged(prefix+name+".crt", err)
+		case d.request.Now.Before(pair.Leaf.NotAfter):
+			d.listSigners = append(d.listSigners, authority{Certificate: pair})
+		}
+	}
+	return nil
+}
+
+// endRotation removes the CAs with the given fingerprints from NAME.crt, and the files of
+// nextPrefix.
+func (d *directory) endRotation(name string, fingerprints []string) error {
+	remaining, err := d.trustedExcept(name, fingerprints)
 	if err != nil {
 		return err
 	}
@@ -190,15 +241,22 @@ func (d *directory) finishRotation(name string) error {
 
 // completeStep records that all files have been written.
 func (d *directory) completeStep() error {
-	d.Rotation.Written = d.Rotation.Step != ""
+	if d.Rotation.Step == "" {
+		d.Rotation = rotation{}
+	}
+	d.Rotation.Written, d.Rotation.Undoing = d.Rotation.Step != "", false
 	if d.Rotation.inProgress() || d.request.RotateCA != "" {
 		d.result.Rotation = &Rotation{Step: d.Rotation.Step, Keyless: d.Rotation.Keyless}
 	}
-	return d.saveInventory()
+	if err := d.saveInventory(); err != nil || d.Rotation.Step != StepTrust {
+		return err
+	}
+	return os.RemoveAll(d.path(previousDir)) // the next StepSwitch saves the current files
 }
 
 // Rotation describes the step of a CA rotation whose files the directory has.
 type Rotation struct {
+	// Step is "" if StepUndo has canceled the rotation.
 	Step string `json:"step"`
 	// Keyless is set if the old CAs could no longer sign.
 	Keyless bool `json:"keyless,omitempty"`

@@ -2,6 +2,7 @@ package provision
 
 import (
 	"crypto/x509"
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -9,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/keyfile"
 )
 
 // accepts reports whether a member with the files of one step accepts those of another.
@@ -117,10 +120,62 @@ func TestExpiringCA(t *testing.T) {
 	}
 }
 
+func TestUndoRestoresEachStep(t *testing.T) {
+	create(t)
+	steps := rotate(t, contents(t))
+	for _, want := range slices.Backward(steps[:len(steps)-1]) {
+		change(t, Request{RotateCA: StepUndo})
+		got := contents(t)
+		for name := range want {
+			isCredential := strings.HasSuffix(name, ".crt") || strings.HasSuffix(name, ".key")
+			if isCredential && got[name] != want[name] {
+				t.Errorf("%s differs from that of the earlier step", name)
+			}
+		}
+		if !slices.Equal(slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(want))) {
+			t.Error("the files differ from those of the earlier step")
+		}
+	}
+	rejects(t, Request{RotateCA: StepUndo})
+	rotate(t, contents(t))
+}
+
+func TestDamagedFilesChangeNothing(t *testing.T) {
+	create(t)
+	change(t, Request{RotateCA: StepTrust})
+	intact := contents(t)
+	old := string(encodePEM("CERTIFICATE", certificate(t, "ca").Raw))
+	for _, c := range []struct{ name, text string }{
+		{"ca.crt", ""},
+		{"ca.crt", strings.ReplaceAll(intact["ca.crt"], "\n", "\r")},
+		{"ca.crt", strings.TrimPrefix(intact["ca.crt"], old)},
+		{"peer-ca.crt", intact["peer-ca.crt"][:len(intact["peer-ca.crt"])-40]},
+		{archiveKey, ""},
+		{archiveKey, intact[archiveKey][:len(intact[archiveKey])-9]},
+		{archiveKey, decryptOnly + intact[archiveKey]},
+	} {
+		must(t, os.WriteFile(c.name, []byte(c.text), 0o600))
+		before := contents(t)
+		_, err := Apply(".", Request{RotateCA: StepSwitch, Now: start, ValidFor: time.Hour})
+		if !strings.Contains(fmt.Sprint(err), c.name) || !maps.Equal(before, contents(t)) {
+			t.Fatalf("%s with %d bytes: got %v, or changed files", c.name, len(c.text), err)
+		}
+		must(t, os.WriteFile(c.name, []byte(intact[c.name]), 0o600))
+	}
+}
+
+const decryptOnly = keyfile.DecryptsOnly + "\n"
+
+func keysIn(t *testing.T, file string) []string {
+	f, err := parseArchiveKeys([]byte(file))
+	must(t, err)
+	return f.Keys
+}
+
 func TestArchiveKeyRotation(t *testing.T) {
 	create(t)
 	for range 2 {
-		before := archiveKeysIn([]byte(contents(t)[archiveKey]))
+		before := keysIn(t, contents(t)[archiveKey])
 		change(t, Request{RotateArchiveKey: true})
 		file := contents(t)["a/"+archiveKey]
 		for _, key := range before {
@@ -129,7 +184,7 @@ func TestArchiveKeyRotation(t *testing.T) {
 			}
 		}
 		if strings.Count(file, decryptOnly) != len(before) ||
-			len(archiveKeysIn([]byte(file))) != len(before)+1 ||
+			len(keysIn(t, file)) != len(before)+1 ||
 			!strings.Contains(file, "encrypted-only") {
 			t.Error("the file lacks a key for new backups, or its directive")
 		}
@@ -182,4 +237,32 @@ func TestRebuild(t *testing.T) {
 		"join": "https://10.0.0.1:2380,https://kv.example.com:2380,https://10.0.0.4:2380," +
 			"https://[fd00::3]:3001",
 	})
+}
+
+func TestRebuildAddsAMemberThatWasDown(t *testing.T) {
+	create(t)
+	revoked := certificate(t, "clients/app").SerialNumber
+	saved := t.TempDir()
+	for _, name := range []string{"a", "null"} {
+		must(t, os.CopyFS(filepath.Join(saved, name), os.DirFS(name)))
+	}
+	change(t, Request{Remove: []string{"app"}, RotateArchiveKey: true}) // installed only on b
+	lost, err := filepath.Abs(".")
+	must(t, err)
+
+	t.Chdir(t.TempDir())
+	warnings := strings.Join(change(t, Request{RebuildFrom: saved}).Warnings, "\n")
+	if !strings.Contains(warnings, "no copy of the members at kv.example.com:2380") {
+		t.Errorf("got the warnings %q", warnings)
+	}
+	must(t, os.CopyFS(filepath.Join(saved, "b"), os.DirFS(filepath.Join(lost, "b"))))
+	change(t, Request{RebuildFrom: saved})
+	if contents(t)["b/install.sh"] == "" || !lists(t, "a", revoked) ||
+		len(keysIn(t, contents(t)["a/"+archiveKey])) != 2 {
+		t.Error("the member, its revocation or its archive key is missing")
+	}
+	change(t, Request{Remove: []string{"b"}})
+	if len(change(t, Request{RebuildFrom: saved}).Members) != 2 {
+		t.Error("a removed member is back")
+	}
 }

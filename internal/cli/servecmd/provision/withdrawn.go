@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/util/keyfile"
 )
 
 // ReadWithdrawn returns the credentials that a directory has revoked or retired.
@@ -38,12 +39,21 @@ func ReadWithdrawn(dir string) (w health.Withdrawn, _ error) {
 		if err != nil {
 			return w, err
 		}
+		var bundle []string
 		for _, ca := range trusted {
-			w.CurrentCAs = append(w.CurrentCAs, fingerprint(ca))
+			bundle = append(bundle, fingerprint(ca))
+		}
+		w.CurrentCAs = append(w.CurrentCAs, bundle...)
+		if d.Rotation.inProgress() {
+			w.Step, w.StepCAs = d.Rotation.Step, append(w.StepCAs, bundle)
 		}
 	}
 	// There may be no backup, or the operator may keep its key offline.
-	keys, err := os.ReadFile(d.path(archiveKey))
+	var keys keyfile.File
+	data, err = readText(d.path(archiveKey))
+	if err == nil {
+		keys, err = keyfile.Parse(string(data))
+	}
 	if err != nil && !isAbsent(err) {
 		return w, d.damaged(archiveKey, err)
 	}

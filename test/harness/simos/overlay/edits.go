@@ -15,11 +15,13 @@ func after(file, text, code string) edit { return edit{file, text, text + " " + 
 
 func edits() []edit { return slices.Concat(seeded, processes, collector, system, pointerKeys()) }
 
+const indexLimits = "internal/kv/mvcc/internal/index/limits.go"
+
 // limits are edits of Kvorum itself. They make the few keys of a drill fill several runs of the
 // disk index, which no flag can do.
 var limits = []edit{
-	{"internal/kv/mvcc/limits.go", "maxKeyIndexBytes = 64 << 20", "maxKeyIndexBytes = 4 << 10"},
-	{"internal/kv/mvcc/limits.go", "maxPageBytes = 4 << 10", "maxPageBytes = 256"},
+	{indexLimits, "MaxKeyIndexBytes = 64 << 20", "MaxKeyIndexBytes = 4 << 10"},
+	{indexLimits, "maxPageBytes = 4 << 10", "maxPageBytes = 256"},
 }
 
 // seeded makes the seed decide random numbers, select, ties of timers and the order of wakeups. No

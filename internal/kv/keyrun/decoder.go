@@ -1,0 +1,53 @@
+package keyrun
+
+import "encoding/binary"
+
+// decoder reads varints and byte strings. After a failure, it returns zeros, so a caller can read
+// all fields and check malformed once.
+type decoder struct {
+	rest      []byte // the unread bytes
+	malformed bool   // a read has failed; implies that rest is empty
+}
+
+// varintContinues is the bit that is set in each byte of a varint but the last.
+const varintContinues = 0x80
+
+// fail marks the input as malformed.
+func (d *decoder) fail() {
+	d.rest = nil
+	d.malformed = true
+}
+
+// number reads an unsigned varint.
+func (d *decoder) number() uint64 {
+	if len(d.rest) > 0 && d.rest[0] < varintContinues { // most numbers in a page have one byte
+		n := d.rest[0]
+		d.rest = d.rest[1:]
+		return uint64(n)
+	}
+	n, used := binary.Uvarint(d.rest)
+	if used <= 0 {
+		d.fail()
+		return 0
+	}
+	d.rest = d.rest[used:]
+	return n
+}
+
+// signed reads a signed varint, whose lowest bit is the sign.
+func (d *decoder) signed() int64 {
+	n := d.number()
+	return int64(n>>1) ^ -int64(n&1) // the inverse of binary.AppendVarint
+}
+
+// bytes reads a byte string that follows its length. The result aliases the input.
+func (d *decoder) bytes() []byte {
+	n := d.number()
+	if n > uint64(len(d.rest)) {
+		d.fail()
+		return nil
+	}
+	b := d.rest[:n:n]
+	d.rest = d.rest[n:]
+	return b
+}

@@ -1,0 +1,191 @@
+package read
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// KeysHash is the result of HashAt.
+type KeysHash struct {
+	Hash uint32
+	// Revision is the last revision that the hash covers. CompactRevision and Newest are the
+	// compaction revision and the latest revision at the time of the call.
+	Revision, CompactRevision, Newest int64
+}
+
+// HashScope selects the revisions that HashAt includes.
+type HashScope int
+
+const (
+	// HashHistory includes all revisions that have not been compacted. Stores with the same
+	// content, revision and compaction revision have the same hash.
+	HashHistory HashScope = iota
+	// HashRetained includes only what a compaction at the given revision would retain: the keys as
+	// of that revision, and the tombstones written at it. The hash is therefore the same before and
+	// after that compaction, and on stores with different compaction revisions.
+	HashRetained
+)
+
+// HashAt returns the CRC-32C of the stored records up to rev, or up to the latest revision if rev
+// is 0. A negative rev is not an error: it covers no records, so its hash is 0. The result depends
+// neither on attribution nor on how far pruning has progressed.
+//
+// HashAt reads a snapshot, so it does not block writes. It needs a bounded amount of memory. It is
+// safe for concurrent use.
+func (rd *Reader) HashAt(ctx context.Context, rev int64, of HashScope) (h KeysHash, err error) {
+	pinned, snapshot := rd.pin()
+	defer func() { err = errors.Join(err, snapshot.Close()) }()
+	h = KeysHash{Revision: rev, CompactRevision: pinned.Meta.Compacted,
+		Newest: pinned.Meta.Revision}
+	switch {
+	case rev < 0:
+		return h, nil
+	case rev == 0:
+		h.Revision = h.Newest
+	case rev < h.CompactRevision:
+		return h, ErrCompacted
+	case rev > h.Newest:
+		return h, ErrFutureRev
+	}
+	// Before the first compaction, the compaction revision is -1. No record has revision 0, so a
+	// compaction at 0 is equivalent, and can be encoded as the bound of a scan.
+	compacted := max(h.CompactRevision, 0)
+	if of == HashRetained {
+		compacted = h.Revision
+	}
+	h.Hash, err = pinned.hashRecords(ctx, compacted, h.Revision)
+	if err != nil {
+		return h, fmt.Errorf("failed to hash the keys: %w", err)
+	}
+	return h, nil
+}
+
+// hashRecords hashes the records up to revision last that a compaction at revision compacted
+// retains, as if they had no attribution and were not compressed. s must be pinned.
+func (s *Source) hashRecords(ctx context.Context, compacted, last int64) (sum uint32, err error) {
+	var head, buffer []byte
+	hashedRecords := 0
+	add := func(rev record.Revision, r record.Record) error {
+		hashedRecords++
+		if hashedRecords%index.CancelEvery == 0 && ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err := r.Expand(&buffer); err != nil {
+			return err
+		}
+		r.Attribution = nil
+		head = record.AppendHead(record.AppendKey(head[:0], rev), rev.Main, r)
+		sum = crc32.Update(sum, castagnoli, head)
+		sum = crc32.Update(sum, castagnoli, r.Value)
+		return nil
+	}
+	lastSet, err := s.eachRetained(ctx, compacted, add)
+	if err != nil {
+		return 0, err
+	}
+	// From the compaction revision on, all records count, with one exception.
+	bounds := record.UpTo(last)
+	bounds.Lower = record.AppendKey(nil, record.Revision{Main: compacted})
+	err = record.Each(s.snapshot.Reader, bounds, func(rev record.Revision, r record.Record) error {
+		isReplacedPut := rev.Main == compacted && !r.Tombstone && !lastSet.has(rev)
+		if isReplacedPut {
+			return nil // a later change in its own transaction has made it obsolete
+		}
+		return add(rev, r)
+	})
+	return sum, err
+}
+
+// eachRetained calls visit, in order, for the records before revision compacted that a compaction
+// at that revision retains. Pebble may also have records that await pruning, so the revisions come
+// from the index, in sets that fit into memory. lastSet is the one that covers revision compacted.
+func (s *Source) eachRetained(
+	ctx context.Context, compacted int64, visit func(record.Revision, record.Record) error,
+) (lastSet revisionSet, err error) {
+	if compacted == 0 {
+		return nil, nil // no key existed, so a scan of the index would find nothing
+	}
+	from := int64(0)
+	for {
+		set, end, err := s.listRetained(ctx, compacted, from)
+		if err != nil {
+			return nil, err
+		}
+		if err := s.eachRecordBefore(set, compacted, visit); err != nil {
+			return nil, err
+		}
+		if end > compacted {
+			return set, nil
+		}
+		from = end
+	}
+}
+
+// listRetained returns the revisions in [from, end) of the keys that existed at revision at. It
+// lowers end until the set fits into memory. from must be a multiple of tileRevisions, and so is
+// end. s must be pinned.
+func (s *Source) listRetained(
+	ctx context.Context, at, from int64,
+) (set revisionSet, end int64, err error) {
+	maxTiles := int(s.memoryLimits().HashBytes / tileBytes)
+	tiles := (at-from)/tileRevisions + 1 // up to the one that contains at
+	end = from + tiles*tileRevisions
+	set = make(revisionSet)
+	visited := 0
+	err = s.AscendAt(index.Interval{Unbounded: true}, at, index.WithoutValues,
+		func(e *index.Entry) bool {
+			rev, exists := e.At(at)
+			if exists && from <= rev.Main && rev.Main < end {
+				set.add(rev)
+			}
+			// The revisions that are given up here are listed by the next call.
+			for len(set) > maxTiles && tiles > 1 {
+				tiles /= 2
+				end = from + tiles*tileRevisions
+				set.deleteFrom(end)
+			}
+			visited++
+			isCanceled := visited%index.CancelEvery == 0 && ctx.Err() != nil
+			return !isCanceled
+		})
+	return set, end, cmp.Or(err, context.Cause(ctx))
+}
+
+// eachRecordBefore calls visit for the records in a set that precede revision compacted, in order.
+func (s *Source) eachRecordBefore(
+	set revisionSet, compacted int64, visit func(record.Revision, record.Record) error,
+) error {
+	records, err := record.NewReader(s.snapshot.Reader)
+	if err != nil {
+		return err
+	}
+	defer records.Close()
+	for rev := range set.sorted() {
+		if rev.Main == compacted {
+			break // hashRecords reads that revision in order with its tombstones
+		}
+		value, err := records.Read(rev)
+		if errors.Is(err, record.ErrPruned) {
+			continue // the hash then differs from the other members', which raises the alarm
+		}
+		if err != nil {
+			return err
+		}
+		r, err := record.Decode(value, rev.Main)
+		if err != nil {
+			return err
+		}
+		if err := visit(rev, r); err != nil {
+			return err
+		}
+	}
+	return nil
+}

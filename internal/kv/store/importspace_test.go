@@ -1,0 +1,57 @@
+package store
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+)
+
+// overwrites returns a fill function that writes one key n times, with incompressible values.
+func overwrites(n int64, valueBytes int) func(*Import) error {
+	return func(i *Import) error {
+		noise, value := rand.NewChaCha8([32]byte{}), make([]byte, valueBytes)
+		for revision := int64(2); revision < n+2; revision++ {
+			_, _ = noise.Read(value)
+			kv := &mvccpb.KeyValue{
+				Key: []byte("key"), Value: value, CreateRevision: 2, ModRevision: revision,
+				Version: revision - 1,
+			}
+			err := i.Change(mvcc.Change{Revision: mvcc.Revision{Main: revision}, KV: kv})
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
+func TestImportThatIsNotPrunedAsClaimedOpens(t *testing.T) {
+	opts := testOptions(vfs.NewMem())
+	_, err := CreateFrom(opts, testPosition, testMembers, 4, true, overwrites(3, 1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	mustClose(t, mustOpen(t, opts))
+}
+
+func TestImportOnANearlyFullDisk(t *testing.T) {
+	for limitBytes, fits := range map[int64]bool{6 << 20: false, 11 << 20: true} {
+		t.Run(fmt.Sprint(limitBytes), func(t *testing.T) {
+			fs := disk.New(disk.Options{LimitBytes: limitBytes})
+			_, err := CreateFrom(testOptions(fs), testPosition, testMembers, 0, true,
+				overwrites(128, 64<<10))
+			usage, _ := fs.GetDiskUsage(testDir)
+			denied := diskspace.IsInsufficient(err) && usage.UsedBytes == 0
+			if (fits && err != nil) || (!fits && !denied) {
+				t.Errorf("got %v, and %d bytes in use", err, usage.UsedBytes)
+			}
+		})
+	}
+}

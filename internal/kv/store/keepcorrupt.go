@@ -1,0 +1,92 @@
+package store
+
+import (
+	"errors"
+	"io/fs"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/util/durable"
+)
+
+// A corrupt database is kept. Before it is replaced, it gets a corruptMarker with the error. When
+// it is no longer in use, keptPrefix is added to its name. The exception is a database whose read
+// error has passed: Recheck replaces it with a copy of itself, and it is then deleted.
+const (
+	corruptMarker = "CORRUPT"
+	keptPrefix    = "corrupt-"
+)
+
+// markIfCorrupt writes the corruptMarker of g, which is about to be replaced, if g must be kept.
+func (d *database) markIfCorrupt(g *generation) error {
+	cause := g.damage.load().Err
+	if cause == nil || g.damage.transient.Load() {
+		return nil
+	}
+	path := d.opts.FS.PathJoin(d.opts.join(g.name), corruptMarker)
+	err := durable.Replace(d.opts.FS, path, strings.NewReader(cause.Error()+"\n"))
+	if errors.Is(err, fs.ErrNotExist) { // there is nothing to keep
+		return nil
+	}
+	return err
+}
+
+// discard deletes a database that is not in use, or renames it if it is corrupt.
+func (o Options) discard(name string) error {
+	corrupt, err := durable.Exists(o.FS, o.FS.PathJoin(o.join(name), corruptMarker))
+	switch {
+	case err != nil:
+		return err
+	case corrupt:
+		return keepCorrupt(o.FS, o.join(name), o.join(keptPrefix+name))
+	}
+	return o.FS.RemoveAll(o.join(name))
+}
+
+// keepCorrupt renames the directory of a corrupt database. overlayfs rejects that with EXDEV for a
+// directory of a lower layer, whose files are then moved one at a time.
+func keepCorrupt(disk vfs.FS, from, to string) error {
+	err := durable.Rename(disk, from, to)
+	if errors.Is(err, syscall.EXDEV) {
+		return moveCorruptFiles(disk, from, to)
+	}
+	return err
+}
+
+// moveCorruptFiles moves the files of a corrupt database to another directory, and removes from.
+func moveCorruptFiles(disk vfs.FS, from, to string) error {
+	names, err := disk.List(from)
+	if err != nil {
+		return err
+	}
+	if err := durable.MakeDir(disk, to); err != nil {
+		return err
+	}
+	// The marker moves last, because discard deletes a directory without it.
+	names = slices.DeleteFunc(names, func(name string) bool { return name == corruptMarker })
+	for _, name := range append(names, corruptMarker) {
+		source := disk.PathJoin(from, name)
+		if err := durable.Rename(disk, source, disk.PathJoin(to, name)); err != nil {
+			return err
+		}
+	}
+	return disk.Remove(from)
+}
+
+// KeptDatabases returns the paths of the corrupt databases that have been replaced.
+func (d *database) KeptDatabases() (paths []string, err error) {
+	names, err := d.opts.FS.List(d.opts.Dir)
+	if err != nil {
+		return nil, err
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		if strings.HasPrefix(name, keptPrefix) {
+			paths = append(paths, d.opts.join(name))
+		}
+	}
+	return paths, nil
+}

@@ -1,0 +1,33 @@
+package store
+
+import (
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
+)
+
+// Observer is notified of all key changes, in order, on the apply goroutine. Its methods must not
+// block or call the Store.
+type Observer interface {
+	// Recording reports whether the next batch should record events.
+	Recording() bool
+	// Applied is called when the store has reached revision. events holds the changes since the
+	// previous call. If Recording returned false, events is empty and recorded is false. One Apply
+	// call may cause several calls.
+	Applied(revision int64, events []mvcc.Event, recorded bool)
+	// Installed is called with the new revision when a snapshot has replaced the database.
+	Installed(revision int64)
+}
+
+// PreviousObserver is an optional interface of an Observer.
+type PreviousObserver interface {
+	// RecordingPrevious reports whether the next events should have mvcc.Event.Previous.
+	RecordingPrevious() bool
+}
+
+// SizeObserver is an optional interface of an Observer.
+type SizeObserver interface {
+	// Resized is called for each put and delete, before its batch is committed.
+	Resized(mvcc.Resize)
+}
+
+// Observe registers the observer. Call it once, before the first Apply.
+func (s *Store) Observe(o Observer) { s.observer = o }

@@ -1,0 +1,56 @@
+package agent
+
+import (
+	"errors"
+	"io"
+	"net"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/ops/devcluster"
+)
+
+// open returns both ends of a connection to address.
+func open(n *network, address string) (near, far net.Conn, err error) {
+	near, far = net.Pipe()
+	near, err = n.dial(address, func() (net.Conn, error) { return near, nil })
+	return near, far, err
+}
+
+func TestCutClosesOnlyItsLinkUntilItIsRestored(t *testing.T) {
+	var n network
+	_, cut, _ := open(&n, "a")
+	_, _, _ = open(&n, "b")
+	n.set([]devcluster.Link{{Name: "node1", Address: "a"}})
+	if _, err := cut.Read(make([]byte, 1)); !errors.Is(err, io.EOF) || len(n.open) != 1 {
+		t.Errorf("got %v, with %d open connections", err, len(n.open))
+	}
+	_, err := n.dial("a", func() (net.Conn, error) { return nil, syscall.ECONNREFUSED })
+	if !errors.Is(err, errCut) {
+		t.Errorf("the exit of a peer is visible over a cut link: %v", err)
+	}
+	n.set(nil)
+	if _, _, err := open(&n, "a"); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestSlowLinkDelaysEachWriteOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var n network
+		near, far, _ := open(&n, "a")
+		n.set([]devcluster.Link{{Name: "node1", Address: "a", Delay: time.Second}})
+		defer near.Close()
+		began, buffer := time.Now(), make([]byte, 1)
+		for _, buffer[0] = range []byte("abc") {
+			_, _ = near.Write(buffer)
+		}
+		got := make([]byte, 3)
+		_, err := io.ReadFull(far, got)
+		if took := time.Since(began); err != nil || string(got) != "abc" || took != time.Second {
+			t.Errorf("got %q and %v after %v", got, err, took)
+		}
+	})
+}

@@ -1,0 +1,76 @@
+package repolint
+
+import (
+	"path"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const (
+	manualIndex = "docs/README.md"
+	// maxPathWords limits the operator's path. Words are counted as by "wc -w", so commands and
+	// the borders of tables count too.
+	maxPathWords = 25_000
+)
+
+// operatorPath returns the pages that the manual's index lists for installing, operating and
+// recovering a cluster.
+func operatorPath(t *testing.T) []string {
+	t.Helper()
+	index := readFile(t, manualIndex)
+	var pages []string
+	for _, heading := range []string{"Install", "Operate", "Recover"} {
+		_, section, _ := strings.Cut(index, "\n## "+heading+"\n")
+		section, _, _ = strings.Cut(section, "\n## ")
+		links := link.FindAllStringSubmatch(section, -1)
+		if len(links) == 0 {
+			t.Fatalf("%s lists no pages under %q", manualIndex, heading)
+		}
+		for _, match := range links {
+			file, _, _ := strings.Cut(match[1], "#")
+			pages = append(pages, path.Join(path.Dir(manualIndex), file))
+		}
+	}
+	slices.Sort(pages)
+	return slices.Compact(pages)
+}
+
+func TestOperatorPathIsShort(t *testing.T) {
+	pages := operatorPath(t)
+	words := 0
+	for _, p := range pages {
+		words += len(strings.Fields(readFile(t, p)))
+	}
+	t.Logf("the operator's path has %d words on %d pages", words, len(pages))
+	if words > maxPathWords {
+		t.Errorf("the operator's path in %s has %d words, and the limit is %d: move detailed "+
+			"rules to docs/reference", manualIndex, words, maxPathWords)
+	}
+}
+
+// TestOperatorPathIsComplete keeps the path from meeting its limit by leaving out a page.
+func TestOperatorPathIsComplete(t *testing.T) {
+	pages := operatorPath(t)
+	for _, p := range files(t, ".md") {
+		if strings.HasPrefix(p, "docs/operations/") && !slices.Contains(pages, p) {
+			t.Errorf("%s does not list %s under Install, Operate or Recover", manualIndex, p)
+		}
+	}
+}
+
+// TestRecoveryPagesStartWithSteps checks that no section stands between a procedure's introduction
+// and its steps.
+func TestRecoveryPagesStartWithSteps(t *testing.T) {
+	for _, p := range operatorPath(t) {
+		if !strings.HasPrefix(p, "docs/operations/recovery/") {
+			continue
+		}
+		_, first, _ := strings.Cut(readFile(t, p), "\n## ")
+		first, _, _ = strings.Cut(first, "\n## ")
+		hasSteps := strings.Contains(first, "\n1. ") || strings.Contains(first, "```sh")
+		if !hasSteps {
+			t.Errorf("%s: the first section has no steps: put exceptions after the steps", p)
+		}
+	}
+}

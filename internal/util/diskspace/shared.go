@@ -1,0 +1,46 @@
+package diskspace
+
+import (
+	"context"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/util/durable"
+)
+
+// sameDiskToleranceBytes is how much the free space of one disk may change between two calls.
+const sameDiskToleranceBytes = 16 << 20
+
+type memberDirKey struct{}
+
+type memberDir struct {
+	fs   vfs.FS
+	path string
+}
+
+// WithMemberDir records, for CheckShared, the directory of the member that runs the jobs.
+func WithMemberDir(ctx context.Context, fs vfs.FS, path string) context.Context {
+	return context.WithValue(ctx, memberDirKey{}, memberDir{fs, path})
+}
+
+// CheckShared is like Check for a directory that the operator has chosen, but only if it shares the
+// member's disk. On a disk of its own, a reserve would protect nothing.
+func CheckShared(ctx context.Context, dir string, moreBytes, writtenBytes int64) error {
+	member, ok := ctx.Value(memberDirKey{}).(memberDir)
+	if !ok {
+		return nil
+	}
+	denial := Check(member.fs, member.path, moreBytes, writtenBytes)
+	if denial == nil {
+		return nil
+	}
+	// Device numbers would not do: subvolumes and overlays have their own, but share their space.
+	own, err1 := durable.DiskUsage(member.fs, member.path)
+	other, err2 := durable.DiskUsage(member.fs, dir)
+	difference := max(own.AvailBytes, other.AvailBytes) - min(own.AvailBytes, other.AvailBytes)
+	sameDisk := own.TotalBytes == other.TotalBytes && difference <= sameDiskToleranceBytes
+	if err1 != nil || err2 != nil || !sameDisk {
+		return nil
+	}
+	return denial
+}
