@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 )
@@ -92,12 +93,15 @@ func TestLogicalClustersFromTwoPoints(t *testing.T) {
 		parts, _ := filepath.Glob(filepath.Join(place, "clusters", "shop-*"))
 		part = cmp.Or(parts...)
 	}
-	at := "--at=" + cmdutil.FormatTime(awaitArchived(t, part, 2))
+	// Each store notes its progress on its own schedule, so the point must follow both notes.
+	fromArchive := []string{"restore", "--from=" + place, "--all", "--rehearsal"}
+	awaitArchived(t, part, 2)
+	awaitResult(t, 0, append(fromArchive, "--dry-run"), "shop")
+	at := "--at=" + cmdutil.FormatTime(time.Now())
 	expect(t, 0, source.command("snapshot", "save", "--all", early))
 	expect(t, 0, shop.command("put", "owner", "ruined"))
 	expect(t, 0, source.command("snapshot", "save", "--all", late))
 	awaitArchived(t, part, 3)
-	fromArchive := []string{"restore", "--from=" + place, "--all", "--rehearsal"}
 	awaitResult(t, 0, append(fromArchive, at, "--dry-run"), "shop")
 	source.halt()
 
