@@ -120,8 +120,12 @@ func fuzzing() (parts []step) {
 	for i := 1; i <= shards; i++ {
 		parts = append(parts, step{
 			name: fmt.Sprint("fuzz-", i), suite: "Fuzzing, one minute for each target",
-			args:     []string{"fuzz", "FUZZTIME=1m", "WORKERS=1", fmt.Sprintf("SHARD=%d/%d", i, shards)},
-			measures: []measure{{"targets", `^ok  `}, {"inputs", `^ok  \S+ (\d+) inputs`}},
+			args: []string{"fuzz", "FUZZTIME=1m", "WORKERS=1", fmt.Sprintf("SHARD=%d/%d", i, shards)},
+			measures: []measure{
+				{"targets", `^ok  `},
+				{"inputs", `^ok  \S+ (\d+) inputs`},
+				{"CPU seconds", `^ok  .* \(CPU: (\d+) s\)`},
+			},
 		})
 	}
 	return parts
