@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -100,15 +101,28 @@ func (p *Plan) Add(name string, a Action, reason string) *Store {
 // only metadata, and accepts a corrupt copy.
 func (p *Plan) GiveUp(s *Store, fs vfs.FS, dir string) {
 	opts, extent := store.Options{FS: fs, Dir: datadir.StatePath(fs, dir)}, "an unknown revision"
+	hasDatabase := !datadir.LacksDatabase(fs, dir)
 	if own, err := store.InspectCorrupt(opts); err == nil && own.Position.Index > 0 {
 		extent = fmt.Sprintf("revision %d or later", own.Revision)
 		p.checkRevision(s, own.Revision, "restart the clients of "+s.Name)
+	} else if err != nil && hasDatabase {
+		p.warnUnknownRevision(dir, err)
 	}
 	loss := fmt.Sprintf("%s: this machine gives up its copy, at %s", s.Name, extent)
-	if table, _ := store.ReadAuthCopy(opts); table.Enabled {
-		loss += ", with its users and roles: check that revoked access stays revoked"
+	const remedy = "check that revoked access stays revoked"
+	if table, err := store.ReadAuthCopy(opts); table.Enabled {
+		loss += ", with its users and roles: " + remedy
+	} else if err != nil && !errors.Is(err, os.ErrNotExist) { // absent before release 0.4.0
+		p.Warn("failed to read the users and roles in %s (%s): %s", dir,
+			textutil.OneLine(err.Error()), remedy)
 	}
 	p.Losses = append(p.Losses, loss+".")
+}
+
+// warnUnknownRevision takes the place of checkRevision for a copy that is unreadable.
+func (p *Plan) warnUnknownRevision(dir string, err error) {
+	p.Warn("failed to read the revision of the copy in %s (%s): its clients may have seen later "+
+		"revisions, so restart them", dir, textutil.OneLine(err.Error()))
 }
 
 // checkRevision warns if a store resumes below a revision that its clients may have seen.

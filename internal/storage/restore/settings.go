@@ -47,6 +47,9 @@ type laterAuth struct {
 	reached     int64             // a revision of the keys that a Directory has reached, or 0
 	catalog     map[uint64]string // of an Archive
 	revocations [][]byte
+	// reachedErr is set if the revision of the Directory at path is unknown.
+	reachedErr error
+	path       string
 }
 
 // reopenedBy is like reopenedAccess, but ignores a copy that is older than restored.
@@ -63,9 +66,11 @@ func (d Directory) latestAuth(_ context.Context, opts store.Options) (laterAuth,
 	if errors.Is(err, os.ErrNotExist) { // no member of release 0.4.0 or later has run on it
 		err = nil
 	}
-	found := laterAuth{Table: table, mayBeOlder: true}
+	found := laterAuth{Table: table, mayBeOlder: true, path: d.Path}
 	if in, err := store.InspectCorrupt(store.Options{FS: opts.FS, Dir: opts.Dir}); err == nil {
 		found.reached = in.Revision
+	} else if !datadir.LacksDatabase(opts.FS, d.Path) {
+		found.reachedErr = err
 	}
 	return found, err
 }
@@ -113,6 +118,9 @@ func (j *Job) EstimateAccess(ctx context.Context, fs vfs.FS) {
 func (j *Job) readEvidence(ctx context.Context, opts store.Options) (all []laterAuth, _ error) {
 	for _, other := range j.Later {
 		found, err := other.latestAuth(ctx, opts)
+		if found.reachedErr != nil {
+			j.Plan.warnUnknownRevision(found.path, found.reachedErr)
+		}
 		if err != nil {
 			j.Plan.Warn("%s", unknownChanges(err))
 			found = laterAuth{reached: found.reached}

@@ -3,8 +3,10 @@ package restore
 import (
 	"context"
 	"errors"
+	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -52,4 +54,47 @@ func TestUnreadableUsersDoNotHideTheRevision(t *testing.T) {
 	if err != nil || len(got) != 1 || got[0].reached != 3 || !hasOnly(j.Plan.Warnings, "corrupt") {
 		t.Errorf("got %+v, %v, warnings %q", got, err, j.Plan.Warnings)
 	}
+}
+
+// deniedFS denies access to the files whose path contains part.
+type deniedFS struct {
+	vfs.FS
+	part string
+}
+
+func (f deniedFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	if strings.Contains(name, f.part) {
+		return nil, &os.PathError{Op: "open", Path: name, Err: os.ErrPermission}
+	}
+	return f.FS.Open(name, opts...)
+}
+
+func TestUnreadableCopyCausesAWarning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := bootstrap(t)
+		m.record(newArchive(t), "old", twoPuts, enableAuth)
+		must(t, m.close())
+		for _, c := range []struct {
+			dir, denied     string
+			revision, users bool
+		}{
+			{m.DataDir, "nothing", false, false},
+			{"missing", "nothing", false, false},
+			{m.DataDir, "MANIFEST", true, false},
+			{m.DataDir, "CURRENT", true, true},
+		} {
+			fs, givenUp := deniedFS{m.Store.FS, c.denied}, NewPlan()
+			givenUp.GiveUp(new(Store), fs, c.dir)
+			j := &Job{Plan: NewPlan(), Later: []Evidence{Directory{Path: c.dir}}}
+			_, err := j.readEvidence(t.Context(), options(fs, "new"))
+			must(t, err)
+			for _, p := range []*Plan{givenUp, j.Plan} {
+				got := strings.Join(p.Warnings, "\n")
+				if strings.Contains(got, "read the revision") != c.revision ||
+					strings.Contains(got, "users") != c.users {
+					t.Errorf("%+v: got the warnings %q", c, got)
+				}
+			}
+		}
+	})
 }
