@@ -16,8 +16,7 @@ import (
 // flood is found again after it has taken floodPercent.
 
 const (
-	// fileName starts with a dot, so that every release ignores it in a data directory.
-	fileName = ".kubernetes-shares"
+	fileName = datadir.SharesFile
 	// The ledger is saved once its changes add up to 1/unsavedFraction of a pool.
 	unsavedFraction = 500
 )

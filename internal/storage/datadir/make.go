@@ -18,6 +18,10 @@ import (
 // tempSuffix is appended to the name of a directory while it is being filled.
 const tempSuffix = ".import"
 
+// SharesFile holds the ledger of package shares. It starts with a dot, so that every release
+// ignores it in a data directory.
+const SharesFile = ".kubernetes-shares"
+
 // Declined wraps an error with which the fill function of Make reports that no data is expected
 // after all. Make then leaves no marker, unless an earlier call did.
 type Declined struct{ Err error }
@@ -203,6 +207,10 @@ func (d *Dir) ClustersPath() string {
 
 // complete moves the logical clusters and the identity from the temporary directory into d.
 func (d *Dir) complete(temp *Dir) error {
+	// The member would count all differences from the previous store's ledger as growth.
+	if err := d.fs.RemoveAll(d.join(SharesFile)); err != nil {
+		return fmt.Errorf("failed to finalize the data directory: %w", err)
+	}
 	if clusters := temp.join(ClustersDir); !absent(d.fs, clusters) {
 		if err := durable.Rename(d.fs, clusters, d.join(ClustersDir)); err != nil {
 			return fmt.Errorf("failed to finalize the data directory: %w", err)

@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"errors"
+	"os"
 	"path/filepath"
 	"runtime"
 	"testing"
@@ -64,5 +65,21 @@ func TestMakeAcceptsUncleanPaths(t *testing.T) {
 		if err != nil {
 			t.Errorf("%s: %v", typed, err)
 		}
+	}
+}
+
+func TestMakeDeletesTheSharesOfThePreviousStore(t *testing.T) {
+	path := t.TempDir()
+	ledger := filepath.Join(path, SharesFile)
+	if err := os.WriteFile(ledger, []byte("{}"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	err := Make(vfs.Default, path, func(*Dir) error { return Declined{os.ErrInvalid} })
+	if !errors.Is(err, os.ErrInvalid) || absent(vfs.Default, ledger) {
+		t.Errorf("a declined restore has deleted the file, or returned %v", err)
+	}
+	err = Make(vfs.Default, path, func(d *Dir) error { return d.Write(Identity{Complete: true}) })
+	if err != nil || !absent(vfs.Default, ledger) {
+		t.Errorf("a restore has kept the file, or returned %v", err)
 	}
 }
