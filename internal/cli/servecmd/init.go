@@ -116,7 +116,7 @@ func printInitSteps(out io.Writer, dir string, r provision.Request, result provi
 	fmt.Fprintf(out, "%s %s. Keep it private, and back it up.\n", path(""), state)
 	printExpiry(out, dir, result)
 	printRevocations(out, dir, result, replacesAllMembers(r, result))
-	printWithdrawals(out, result)
+	printWithdrawals(out, r.Unrevoke, result)
 	for _, name := range r.Clients {
 		fmt.Fprintf(out, "\nGive the client %s these files: %s %s %s\n", name, path("ca.crt"),
 			path("clients/"+name+".crt"), path("clients/"+name+".key"))

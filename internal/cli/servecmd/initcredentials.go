@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -89,7 +90,13 @@ func printRevocations(out io.Writer, dir string, result provision.Result, allMov
 }
 
 // printWithdrawals prints when the withdrawal of a revocation takes effect.
-func printWithdrawals(out io.Writer, result provision.Result) {
+func printWithdrawals(out io.Writer, requested []string, result provision.Result) {
+	for _, target := range requested {
+		if !slices.Contains(result.Unrevoked, target) {
+			fmt.Fprintf(out, "\nNothing to undo for %s: the revocation was already withdrawn.\n",
+				target)
+		}
+	}
 	if len(result.Unrevoked) == 0 {
 		return
 	}

@@ -41,7 +41,7 @@ type Result struct {
 	// IsNew is set if the request has created a cluster.
 	IsNew   bool      `json:"is_new,omitempty"`
 	Revoked []Removal `json:"revoked,omitempty"`
-	// Unrevoked repeats Request.Unrevoke.
+	// Unrevoked repeats Request.Unrevoke, except for the targets that had nothing to undo.
 	Unrevoked []string `json:"unrevoked,omitempty"`
 	// PredatesRevocation is set if release 0.5.0 may have configured the members.
 	PredatesRevocation bool `json:"predates_revocation,omitempty"`

@@ -88,18 +88,21 @@ func (l *ledger) revoke(r revocation) {
 	l.Revoked = append(l.Revoked, r)
 }
 
-// withdraw withdraws all revocations of s up to now, which another tool may have made too.
-func (l *ledger) withdraw(s serial, now time.Time) {
+// withdraw withdraws all revocations of s up to now, which another tool may have made too. It
+// returns false if the ledger already had s as withdrawn.
+func (l *ledger) withdraw(s serial, now time.Time) (undone bool) {
 	until := now.UTC().Truncate(time.Second)
+	undone = l.withdrawnUntil(s).IsZero()
 	if i := slices.IndexFunc(l.Revoked, func(r revocation) bool { return r.Serial == s }); i >= 0 {
 		if l.Revoked[i].Time.After(until) {
 			until = l.Revoked[i].Time
 		}
-		l.Revoked = slices.Delete(l.Revoked, i, i+1)
+		l.Revoked, undone = slices.Delete(l.Revoked, i, i+1), true
 	}
 	if until.After(l.withdrawnUntil(s)) {
 		l.Withdrawn = append(l.Withdrawn, revocation{Serial: s, Time: until})
 	}
+	return undone
 }
 
 // certificatePaths returns the paths, without an extension, that the certificates of a member or a

@@ -140,9 +140,11 @@ func TestUnrevoke(t *testing.T) {
 	must(t, os.WriteFile("../b.crt", []byte(contents(t)["b/peer.crt"]), 0o600))
 	expect := func(r Request, clientIsRevoked, memberIsRevoked bool) {
 		t.Helper()
-		change(t, r)
-		if written := change(t, r).Written; len(written) > 0 {
-			t.Errorf("repeating %+v wrote %q", r, written)
+		if got := change(t, r).Unrevoked; len(got) != len(r.Unrevoke) {
+			t.Errorf("%+v withdrew %q", r, got)
+		}
+		if again := change(t, r); len(again.Written)+len(again.Unrevoked) > 0 {
+			t.Errorf("repeating %+v wrote %q and withdrew %q", r, again.Written, again.Unrevoked)
 		}
 		if lists(t, "a", tlsconfig.KeySerial(client)) != clientIsRevoked ||
 			lists(t, "a", member.SerialNumber) != memberIsRevoked || !lists(t, "a", leaked) {
