@@ -66,6 +66,8 @@ func (s *Survey) diagnoseQuorum() Procedure {
 		return ResolveCorruption
 	case has((*Source).trailsArchive):
 		return ArchiveAhead
+	case s.quorumLacksArchive && has(func(m *Source) bool { return m.isArchive && !m.usable() }):
+		return Undetermined // either the cluster or the archive's location is the wrong one
 	case s.quorumLacksArchive:
 		return RestoreSnapshot
 	case has(func(m *Source) bool { return m.voter && m.State == Unusable && !m.lacksLogDisk }):

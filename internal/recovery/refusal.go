@@ -97,6 +97,9 @@ func (s *Survey) remedyBesideQuorum() string {
 		return ", but the archive has newer data, so the cluster may have started empty: check " +
 			"the data directories and their mounts or, if the data is lost, restore the archive; " +
 			"see docs/operations/recovery/total-loss.md"
+	case Undetermined:
+		return ", but the archive holds the data of another cluster: check --archive or, if this " +
+			"cluster has started empty, see docs/operations/recovery/total-loss.md"
 	}
 	return ", so the cluster needs no recovery: start a member that is down, or replace it with " +
 		"\"kvorum member replace\" if its data is lost"

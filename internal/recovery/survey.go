@@ -75,6 +75,8 @@ type Source struct {
 	recovered []memberops.Member
 	// archiveAhead is bootstrap.LogPosition.ArchiveAhead.
 	archiveAhead bool
+	// ofOtherCluster is set if the source has another cluster ID.
+	ofOtherCluster bool
 	// replaced is set for a logical cluster's copy from before its last recovery.
 	replaced bool
 	// old is nil unless the source is an old copy.
@@ -322,6 +324,7 @@ func (s *Survey) Close() {
 // sameCluster reports whether id is the surveyed cluster's. The first ID defines the cluster.
 func (s *Survey) sameCluster(id string, source *Source) bool {
 	if s.ClusterID = cmp.Or(s.ClusterID, id); id != s.ClusterID {
+		source.ofOtherCluster = true
 		source.fail(Unusable, fmt.Errorf("belongs to cluster %s, not %s", id, s.ClusterID))
 	}
 	return id == s.ClusterID
@@ -649,9 +652,9 @@ func (s *Survey) addArchive(ctx context.Context) {
 
 // isAheadOfQuorum reports whether the archive has a revision that a running quorum lacks. A cluster
 // that has bootstrapped again on empty disks has the same ID, but does not continue the archive, so
-// its members do not report archiveAhead.
+// its members do not report archiveAhead. With other bootstrap flags, it has another ID.
 func (s *Survey) isAheadOfQuorum(ctx context.Context, archived *Source) bool {
-	if archived.State != Restorable {
+	if archived.State != Restorable && !archived.ofOtherCluster {
 		return false
 	}
 	for _, m := range s.members {
