@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/startup"
@@ -93,5 +94,28 @@ func TestRestoreUnderAWaitingMember(t *testing.T) {
 	if now, _ := datadir.ReadIdentity(fs, "data"); now != restored ||
 		!errors.Is(err, startup.ErrNotRepaired) {
 		t.Errorf("the replacement returned %v, and left the identity %+v", err, now)
+	}
+}
+
+// A member polls the member list, so it can see its replacement there before it receives the grant.
+func TestInvalidPasswordAdmitsAReplacementWithoutItsGrant(t *testing.T) {
+	own, invalid := []string{"http://a:2380"}, errors.New("the password is empty")
+	for lost, want := range map[bool]error{true: nil, false: invalid} {
+		s := newStarter(vfs.NewMem())
+		s.Server.InitialCluster, s.RootPasswordErr = map[string][]string{"a": own}, invalid
+		seen := observation{
+			Facts: startup.Facts{
+				Disk: startup.Disk{State: startup.Empty}, Repairs: true,
+				Cluster:     startup.Cluster{Slot: startup.Unused, Quorum: true},
+				Replacement: startup.Replacement{Claimed: lost},
+			},
+			cluster: &bootstrap.Cluster{
+				ID: 1, Members: []bootstrap.Member{{ID: 3, PeerURLs: own, IsLearner: true}},
+			},
+		}
+		_, err := s.execute(t.Context(), startup.Decide(seen.Facts), seen)
+		if !errors.Is(err, want) {
+			t.Errorf("a member has run at this address: %t; got %v, want %v", lost, err, want)
+		}
 	}
 }

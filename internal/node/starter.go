@@ -150,7 +150,9 @@ func (s *starter) execute(
 ) (member server.Config, err error) {
 	// A member with data may still be useful: it can force a new cluster or serve stale reads.
 	isNew := plan.Action == startup.Bootstrap || plan.Action == startup.Join
-	if isNew && s.RootPasswordErr != nil {
+	// The member list can show the replacement of a lost member before autopilot's grant arrives.
+	replacesLost := seen.Replacement.Claimed && seen.Cluster.Slot == startup.Unused
+	if isNew && !replacesLost && s.RootPasswordErr != nil {
 		return member, s.RootPasswordErr
 	}
 	if isNew && s.HasPeers && s.HTTP.Embedded && len(s.PeerListeners) == 0 {
