@@ -125,7 +125,8 @@ func (s *session) measureCompactions(ctx context.Context, count int) error {
 			length := time.Duration(count)*every + every/2 // the last compaction has time to finish
 			s.progress.step("%s: running the mix for %v", sub.name, length)
 			stop := watchAnon(c.bed.Cluster)
-			r, err := c.run(ctx, rate, length-c.mix.loaded)
+			// The warm-up, or a run that is being repeated, has begun the first interval.
+			r, err := c.run(ctx, rate, length-c.mix.loaded%every)
 			peaks, sampleErr := stop()
 			if err := errors.Join(err, sampleErr); err != nil {
 				return nil, err
