@@ -27,6 +27,11 @@ func newCrashingPair(t *testing.T) *crashingCluster {
 	l := &live{t: t}
 	onDisk := func(cfg *Config) { cfg.FS = disk.New(disk.Options{}) }
 	p := &crashingCluster{l, l.bootstrap(onDisk, onDisk)}
+	// A starting member proposes entries. One that follows the test's last entry would store the
+	// commit that cutPower must lose.
+	for _, m := range p.members {
+		<-m.Ready()
+	}
 	waitFor(t, "the feature level, whose rise is flushed", func() bool {
 		return p.members[0].Local.FeatureLevel() == store.MaxFeatureLevel
 	})
