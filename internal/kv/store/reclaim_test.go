@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -87,13 +88,29 @@ func filesWith(t *testing.T, s *Store, text string) (paths []string) {
 		names, _ := s.opts.FS.List(s.opts.join(db))
 		for _, name := range names {
 			path := s.opts.FS.PathJoin(s.opts.join(db), name)
-			if strings.HasSuffix(name, ".sst") &&
-				bytes.Contains(readFile(t, s.opts.FS, path), []byte(text)) {
+			if strings.HasSuffix(name, ".sst") && fileContains(t, s.opts.FS, path, text) {
 				paths = append(paths, path)
 			}
 		}
 	}
 	return paths
+}
+
+// fileContains returns false if a background compaction has deleted the file since it was listed.
+func fileContains(t *testing.T, fs vfs.FS, path, text string) bool {
+	f, err := fs.Open(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return false
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	content, err := io.ReadAll(f)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return bytes.Contains(content, []byte(text))
 }
 
 // TestReclaimErasesDespiteLongReads opens each kind of read at each step of erasing a secret.
