@@ -2,6 +2,7 @@ package upgrade
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -162,7 +163,28 @@ func restoreEarlierPoint(t *testing.T, v version) string {
 	if v == currentSource {
 		s.member.AwaitLog("replicated the certificate revocation lists")
 	}
+	// A shutdown waits only briefly for the archive. This write follows the lists in the Raft log.
+	s.client("put", "k", "3")
+	s.awaitArchived(archive, 4)
 	return s.restoreWithoutList("restore", "--from="+archive, "--revision=2")
+}
+
+// awaitArchived waits until a revision can be restored from an archive.
+func (s single) awaitArchived(archive string, revision int64) {
+	s.Until("the archive has the revision", func(context.Context) error {
+		out, err := s.run("archive", "status", archive, "-o", "json")
+		if err != nil {
+			return err
+		}
+		var status struct{ Revision int64 }
+		if err := json.Unmarshal([]byte(out.Stdout), &status); err != nil {
+			return err
+		}
+		if status.Revision < revision {
+			return fmt.Errorf("it ends at revision %d instead of %d", status.Revision, revision)
+		}
+		return nil
+	})
 }
 
 func restoreSnapshotWithoutList(t *testing.T, v version) string {
