@@ -154,6 +154,9 @@ test('the manual stages each scene, and the view agrees with the data directorie
   await page.setViewportSize({ width: 390, height: 760 });
   assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 390);
 
+  // The last poll of node3 may precede the end of joint consensus, and none follows the kill.
+  await run('kvorum put last entry --endpoints 127.0.0.1:2379');
+  await row(page, 'node3').locator('li:last-child.applied', { hasText: 'put "last"' }).waitFor();
   await page.getByRole('button', { name: 'Kill node3' }).click();
   await row(page, 'node3').getByText('last known at').waitFor();
   const { log } = JSON.parse(await cluster.paste('kvorum inspect kvorum-data/node3 -o json'));
