@@ -17,8 +17,10 @@ func (c checkout) path(name string) string { return filepath.Join(string(c), nam
 // code is a Git pathspec for the files that can change a result. It leaves out what a qualification
 // writes, and this program, which records each step's command.
 var code = []string{
-	"--", ".", ":!*.md", ":!" + recordFile, ":!tools/qualify", ":!bench/results",
+	"--", ".", ":!*.md", ":!" + recordFile, ":!" + tempFile, ":!tools/qualify", ":!bench/results",
 }
+
+const missingCommitAdvice = "fetch the record's commit, or start again with -new"
 
 // git returns the lines that a Git command prints.
 func (c checkout) git(args ...string) ([]string, error) {
@@ -46,7 +48,7 @@ func (c checkout) checkUnchanged(commit string) error {
 	}
 	changed, err := c.git(slices.Concat([]string{"diff", "--name-only", commit, "HEAD"}, code)...)
 	if err != nil {
-		return fmt.Errorf("%w: fetch the record's commit, or start again with -new", err)
+		return fmt.Errorf("%w: %s", err, missingCommitAdvice)
 	}
 	if len(changed) > 0 {
 		return fmt.Errorf("the record is for commit %s, and %s has changed since: pass -repeat "+
@@ -67,12 +69,24 @@ func (c checkout) adopt(r *record, all []step, o options) error {
 	}
 	switch {
 	case o.restart || r.Commit == "":
+		changed, err := c.git("status", "--porcelain", "--", recordFile)
+		if err != nil {
+			return err
+		}
+		if len(changed) > 0 && len(r.Steps) > 0 {
+			return fmt.Errorf("%s has uncommitted results: omit -new to resume, or commit or "+
+				"delete the file to start again", recordFile)
+		}
 		*r = record{Commit: head[0], Steps: make(map[string]result)}
 	case o.repeat != nil:
 		log := []string{"log", "--reverse", "--format=%s", r.tested() + "..HEAD"}
 		subjects, err := c.git(slices.Concat(log, code)...)
 		if err != nil {
-			return err
+			return fmt.Errorf("%w: %s", err, missingCommitAdvice)
+		}
+		if len(subjects) == 0 && c.checkUnchanged(r.tested()) != nil {
+			return fmt.Errorf("the checkout is older than the record's commit %s: check out that "+
+				"commit or a later one, or start again with -new", r.tested())
 		}
 		if len(subjects) == 0 {
 			return fmt.Errorf("no code has changed since commit %s: omit -repeat", r.tested())

@@ -8,13 +8,14 @@
 //	make qualify ARGS=-status            print the record and regenerate the table
 //
 // The record is saved after each step, so a run can be interrupted, and resumed on another machine.
-// Several runs can share a checkout if they select different steps, and have their own network
-// namespaces. The benchmarks need an idle machine.
+// Several runs can share a checkout if they select different steps, and have their own network and
+// mount namespaces. The benchmarks need an idle machine.
 package main
 
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -22,6 +23,7 @@ import (
 	"os"
 	"os/signal"
 	"regexp"
+	"strings"
 	"syscall"
 )
 
@@ -67,6 +69,9 @@ func qualify(ctx context.Context, c checkout, all []step, o options, out io.Writ
 	if len(selected) == 0 {
 		return fmt.Errorf("-only %s matches no step; -status lists them", o.only)
 	}
+	if err := checkRepeat(all, o.repeat); err != nil {
+		return err
+	}
 	r, err := c.update(all, func(r *record) error {
 		if o.status {
 			return nil
@@ -96,6 +101,25 @@ func qualify(ctx context.Context, c checkout, all []step, o options, out io.Writ
 	return nil
 }
 
+// checkRepeat rejects a pattern with a mistyped alternative, which would keep a result that the fix
+// has invalidated, or with an empty one, which would discard all results.
+func checkRepeat(all []step, pattern *regexp.Regexp) error {
+	if pattern == nil || pattern.String() == "^$" {
+		return nil
+	}
+	for text := range strings.SplitSeq(pattern.String(), "|") {
+		part, err := regexp.Compile(strings.NewReplacer("(", "", ")", "").Replace(text))
+		if err != nil {
+			part = pattern // the alternative cannot be checked alone
+		}
+		if text == "" || len(matching(all, part)) == 0 {
+			return fmt.Errorf("-repeat: %q names no step; -status lists them, and ^$ repeats none",
+				part)
+		}
+	}
+	return nil
+}
+
 // runAndRecord runs one step of the given commit, and returns the updated record.
 func runAndRecord(
 	ctx context.Context, c checkout, all []step, s step, commit string, out io.Writer,
@@ -109,9 +133,15 @@ func runAndRecord(
 		return nil, fmt.Errorf("%s was not recorded: %w", s.name, err)
 	}
 	result.Commit = commit
-	return c.update(all, func(r *record) error {
+	r, err := c.update(all, func(r *record) error {
 		r.Steps[s.name] = result
 		fmt.Fprintf(out, "%s: %s\n", s.name, r.verdict(s))
 		return nil
 	})
+	if err != nil {
+		text, _ := json.Marshal(result) // cannot fail for this type
+		return nil, fmt.Errorf("%w\nif the record's steps lack this result, add it: %q: %s", err,
+			s.name, text)
+	}
+	return r, nil
 }

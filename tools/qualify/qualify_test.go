@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -21,6 +22,8 @@ empty:
 	@echo PASS
 edits:
 	@echo '--- PASS: TestA'; touch stray
+garbles:
+	@echo '--- PASS: TestA'; echo , >>testdata/qualification.json
 `
 
 type fixture struct {
@@ -101,6 +104,7 @@ func TestRunResumesAndRepeatsOnlyWhatAFixAffects(t *testing.T) {
 	f.run(options{repeat: regexp.MustCompile("broken")}, "")
 	f.expect(pageFile, "| broken | Passed |", "| add fix | `broken` |")
 	f.run(options{}, "")
+	f.commit("README.md", "commits the record too")
 	f.run(options{restart: true}, "")
 	runs, err := os.ReadFile(f.path("bin/runs"))
 	if want := "good\nbroken\nbroken\nbroken\ngood\nbroken\n"; string(runs) != want {
@@ -128,6 +132,82 @@ func TestResultOfChangedCodeIsNotRecorded(t *testing.T) {
 	f := newFixture(t, "edits")
 	f.run(options{}, "edits was not recorded")
 	f.expect(pageFile, "| edits | Not run |")
+}
+
+func TestNewKeepsAnUncommittedRecord(t *testing.T) {
+	f := newFixture(t, "good")
+	f.run(options{restart: true}, "")
+	f.run(options{restart: true}, "omit -new")
+}
+
+func TestMistypedRecordIsNotOverwritten(t *testing.T) {
+	f := newFixture(t, "good")
+	for text, want := range map[string]string{
+		`{"step": {}}`:                           `unknown field "step"`,
+		`{"steps": {"good": {"casue": "why"}}}`:  `unknown field "casue"`,
+		"{\n\"commit\": \"a\"\n\"steps\": {}\n}": "line 3",
+		`{} "steps": {}}`:                        "line 1",
+	} {
+		f.write(recordFile, text)
+		f.run(options{status: true}, want)
+		f.expect(recordFile, text)
+	}
+	f.write(recordFile, "\ufeff{\r\n}\r\n")
+	f.run(options{}, "")
+}
+
+func TestResultIsPrintedIfItCannotBeSaved(t *testing.T) {
+	newFixture(t, "garbles").run(options{}, `add it: "garbles": {"command":`)
+}
+
+func TestRecordIsNotOverwrittenInPlace(t *testing.T) {
+	f := newFixture(t, "good")
+	if err := os.Link(f.path(recordFile), f.path("link.md")); err != nil {
+		t.Fatal(err)
+	}
+	f.run(options{}, "")
+	if text, err := os.ReadFile(f.path("link.md")); string(text) != "{}" {
+		t.Errorf("the old file has %q (%v)", text, err)
+	}
+}
+
+func TestMistypedRepeatChangesNothing(t *testing.T) {
+	f := newFixture(t, "good")
+	f.run(options{}, "")
+	f.commit("fix", "")
+	for _, pattern := range []string{"godo", "good|godo", "^(good|godo)$", "good|", ""} {
+		f.run(options{repeat: regexp.MustCompile(pattern)}, "-status lists")
+	}
+	f.run(options{repeat: regexp.MustCompile("^$")}, "")
+	f.expect(pageFile, "| add fix | None |")
+}
+
+func TestRecordOfAnotherHistory(t *testing.T) {
+	f := newFixture(t, "good")
+	f.commit("fix", "")
+	f.run(options{}, "")
+	f.mustGit("reset", "HEAD~")
+	f.mustGit("clean", "--force", "fix")
+	f.run(options{repeat: regexp.MustCompile("good")}, "check out that commit")
+	f.write(recordFile, `{"commit": "deadbeef"}`)
+	f.run(options{}, "fetch the record's commit")
+	f.run(options{repeat: regexp.MustCompile("good")}, "fetch the record's commit")
+}
+
+func TestRunningStepIsNotStartedAgain(t *testing.T) {
+	f := newFixture(t, "good")
+	const name = logDir + "/good.log"
+	f.write(name, "output of the first run")
+	log, err := os.Open(f.path(name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	if err := syscall.Flock(int(log.Fd()), syscall.LOCK_EX); err != nil {
+		t.Fatal(err)
+	}
+	f.run(options{}, "good is already running")
+	f.expect(name, "output of the first run")
 }
 
 func TestManualShowsTheRecord(t *testing.T) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,7 +10,11 @@ import (
 	"syscall"
 )
 
-const recordFile = "testdata/qualification.json"
+const (
+	recordFile = "testdata/qualification.json"
+	// tempFile is renamed to recordFile, so that a kill or a full disk cannot truncate the record.
+	tempFile = recordFile + ".tmp"
+)
 
 // record is the qualification of one commit.
 type record struct {
@@ -74,12 +79,29 @@ func (c checkout) load() (*record, error) {
 		return r, nil
 	}
 	if err == nil {
-		err = json.Unmarshal(data, r)
+		err = r.decode(data)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", recordFile, err)
 	}
 	return r, nil
+}
+
+// decode rejects unknown fields. The next update would drop the value of a mistyped one, and a
+// step without its exit status would count as passed.
+func (r *record) decode(data []byte) error {
+	data = bytes.TrimPrefix(data, []byte("\ufeff")) // some editors add a byte order mark
+	var syntax *json.SyntaxError
+	if errors.As(json.Unmarshal(data, new(any)), &syntax) {
+		line := 1 + bytes.Count(data[:syntax.Offset], []byte("\n"))
+		return fmt.Errorf("line %d: %w: correct the file", line, syntax)
+	}
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(r); err != nil {
+		return fmt.Errorf("%w: correct the file", err)
+	}
+	return nil
 }
 
 // update changes the record, saves it and regenerates the manual's table. It excludes other
@@ -104,7 +126,10 @@ func (c checkout) update(all []step, change func(*record) error) (*record, error
 	if err != nil {
 		return nil, err
 	}
-	if err := os.WriteFile(c.path(recordFile), append(data, '\n'), 0o644); err != nil {
+	if err := os.WriteFile(c.path(tempFile), append(data, '\n'), 0o644); err != nil {
+		return nil, err
+	}
+	if err := os.Rename(c.path(tempFile), c.path(recordFile)); err != nil {
 		return nil, err
 	}
 	page, err := c.generatePage(r, all)

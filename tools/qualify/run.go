@@ -30,11 +30,25 @@ func (s step) run(ctx context.Context, c checkout, out io.Writer) (result, error
 	if err := os.MkdirAll(c.path(logDir), 0o755); err != nil {
 		return result{}, err
 	}
-	log, err := os.Create(c.path(name))
+	log, err := os.OpenFile(c.path(name), os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {
 		return result{}, err
 	}
 	defer log.Close()
+	// Two runs that share a log would be evaluated on each other's output. The step's processes
+	// inherit the lock, so it also covers those that outlive a killed run.
+	err = syscall.Flock(int(log.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+	if errors.Is(err, syscall.EWOULDBLOCK) {
+		return result{}, fmt.Errorf("%s is already running: wait for it, or stop the processes "+
+			"that \"fuser -v %s\" lists", s.name, name)
+	}
+	if err != nil {
+		return result{}, err
+	}
+	defer syscall.Flock(int(log.Fd()), syscall.LOCK_UN)
+	if err := log.Truncate(0); err != nil {
+		return result{}, err
+	}
 	fmt.Fprintf(out, "%s: %s > %s\n", s.name, s.command(), name)
 
 	cmd := exec.CommandContext(ctx, "make", s.args...)
@@ -50,7 +64,7 @@ func (s step) run(ctx context.Context, c checkout, out io.Writer) (result, error
 	}
 	err = s.await(cmd, log.Name(), out)
 	if ctx.Err() != nil {
-		return result{}, errors.New("interrupted")
+		return result{}, errors.New("interrupted; resume without -new and -repeat")
 	}
 	if exit := (*exec.ExitError)(nil); err != nil && !errors.As(err, &exit) {
 		return result{}, err
