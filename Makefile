@@ -310,7 +310,7 @@ test-patroni: ## migrate from etcd and roll back under Debian's Patroni and Post
 	cd test && $(GO) test -count=1 -timeout 30m -v ./etcd/rolling -run TestPatroni -args -patroni
 
 test-upgrade: ## upgrade from each release and roll back under load; ARGS=-short from only the last
-	cd test && $(GO) test -count=1 -v ./procedures/upgrade $(ARGS)
+	cd test && $(GO) test -count=1 -timeout 30m -v ./procedures/upgrade $(ARGS)
 
 test-upgrade-host: ## run the released programs on their releases, and upgrade host groups from each
 	cd test && $(GO) test -count=1 -timeout 30m -v ./procedures/upgrade -run TestHost -args -host
