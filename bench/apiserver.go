@@ -25,7 +25,7 @@ const (
 
 	apiLocalTitle  = "Kubernetes API server on one member"
 	apiAllTitle    = "Kubernetes API server on all members"
-	apiPauseMetric = "pause when the leader dies, ms"
+	apiPauseMetric = "pause when the leader's process is killed, ms"
 )
 
 func apiStartupMetric(pods int) string { return fmt.Sprintf("startup with %d pods, s", pods) }

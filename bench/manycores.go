@@ -78,7 +78,8 @@ func measureManyCores(ctx context.Context, s *session) error {
 // traceMix runs the mix at saturation, and returns an execution trace that covers it. The CPU
 // profile runs only so that the trace receives its samples.
 func (m tracedMember) traceMix(ctx context.Context, d time.Duration) (cost, []byte, error) {
-	query := fmt.Sprintf("?seconds=%.0f", (d + 2*traceMargin).Seconds())
+	// The trace outlasts the load, because watchers may still be catching up.
+	query := fmt.Sprintf("?seconds=%.0f", (d + 5*traceMargin).Seconds())
 	var trace []byte
 	var traceErr, profileErr error
 	var recording sync.WaitGroup

@@ -144,7 +144,7 @@ func (r results) build(commit string) string {
 func (r results) brief(commit string) string {
 	f := r.Origins[commit]
 	return fmt.Sprintf("%s and etcd %s ran on one machine with %d cores, together with the load "+
-		"generator, and with fsync on.", r.build(commit), f.Etcd, f.Cores)
+		"generator, and with fsync on.%s", r.build(commit), f.Etcd, f.Cores, f.throttling())
 }
 
 // setup describes the measurements of a commit in full.
@@ -156,10 +156,15 @@ func (r results) setup(commit string) string {
 	if f.APIServer != "" {
 		text += " The API server was kube-apiserver " + f.APIServer + "."
 	}
-	if f.ThrottledRuns > 0 {
-		text += fmt.Sprintf(" **Runs on a throttled disk: %d.**", f.ThrottledRuns)
+	return text + f.throttling()
+}
+
+// throttling returns a sentence that follows a description, if the disk distorted any run.
+func (f facts) throttling() string {
+	if f.ThrottledRuns == 0 {
+		return ""
 	}
-	return text
+	return fmt.Sprintf(" **Runs on a throttled disk: %d.**", f.ThrottledRuns)
 }
 
 // sources renders a paragraph for each commit of the lines.
