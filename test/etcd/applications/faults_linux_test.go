@@ -27,9 +27,11 @@ var faults = []fault{
 	{name: "migration", inject: (*lab).migrate, needsMigration: true},
 	{name: "leader kill", inject: (*lab).killLeader},
 	{name: "rolling restart", inject: (*lab).restartEach},
+	// The replacement precedes the partitions. After one, an etcd follower can consider the other
+	// follower inactive until either restarts, and then rejects every membership change.
+	{name: "replacement", inject: (*lab).replaceEach},
 	{name: "partition", inject: (*lab).partitionEach},
 	{name: "isolated start", inject: (*lab).startEachIsolated},
-	{name: "replacement", inject: (*lab).replaceEach},
 	{name: "compaction", inject: (*lab).compact},
 	{name: "restore", inject: (*lab).restore},
 }
