@@ -445,7 +445,7 @@ func readHeader(b []byte, h *pb.RequestHeader) bool {
 		switch {
 		case f.is(1, protowire.VarintType):
 			h.ID = f.varint
-		case f.is(userField, protowire.BytesType):
+		case f.is(userField, protowire.BytesType) && user == nil: // only one name is validated
 			user = f.bytes
 		case f.is(revisionField, protowire.VarintType):
 			h.AuthRevision = f.varint
