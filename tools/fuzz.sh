@@ -27,6 +27,13 @@ fuzz() (
     -test.fuzzminimizetime 0s -test.fuzzcachedir "$corpus" ${WORKERS:+-test.parallel "$WORKERS"}
 )
 
+# only_expired: reports whether the fuzzer failed with nothing but its own time limit. Go suppresses
+# that error only if the cancellation has already reached the workers' context, which is a race.
+only_expired() {
+  grep -qx '    context deadline exceeded' "$scratch/log" &&
+    ! grep -q 'Failing input' "$scratch/log"
+}
+
 # summarize TARGET: prints the result from the log. It fails if the target was skipped, or was not
 # guided by coverage.
 summarize() {
@@ -53,7 +60,7 @@ for target in $selected; do
       -gcflags 'github.com/kvorum/kvorum/...=-d=libfuzzer'
     compiled=$dir
   fi
-  if ! fuzz "$dir" "$(basename "$target")" >"$scratch/log" 2>&1 </dev/null ||
+  if ! { fuzz "$dir" "$(basename "$target")" >"$scratch/log" 2>&1 </dev/null || only_expired; } ||
     ! summarize "$target"; then
     echo "FAIL  $target"
     sed '/^fuzz: elapsed: /d' "$scratch/log"
