@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -20,6 +21,10 @@ var code = []string{
 	"--", ".", ":!*.md", ":!" + recordFile, ":!" + tempFile, ":!tools/qualify", ":!bench/results",
 }
 
+// failingInput matches the Git status of a file that the fuzzer has written. The file belongs to
+// the step's failure, which must be recorded, and it cannot make a test pass.
+var failingInput = regexp.MustCompile(`^\?\? (.*/)?testdata/fuzz/`)
+
 const missingCommitAdvice = "fetch the record's commit, or start again with -new"
 
 // git returns the lines that a Git command prints.
@@ -33,7 +38,9 @@ func (c checkout) git(args ...string) ([]string, error) {
 
 // checkCommitted returns an error if the code differs from that of HEAD.
 func (c checkout) checkCommitted() error {
-	changed, err := c.git(slices.Concat([]string{"status", "--porcelain"}, code)...)
+	status := []string{"status", "--porcelain", "--untracked-files=all"}
+	changed, err := c.git(slices.Concat(status, code)...)
+	changed = slices.DeleteFunc(changed, failingInput.MatchString)
 	if len(changed) > 0 {
 		return fmt.Errorf("the checkout has uncommitted changes, such as %s: commit them first",
 			strings.TrimSpace(changed[0]))

@@ -22,6 +22,10 @@ empty:
 	@echo PASS
 edits:
 	@echo '--- PASS: TestA'; touch stray
+finds:
+	@mkdir -p p/testdata/fuzz/FuzzA; touch p/testdata/fuzz/FuzzA/0a; echo 'FAIL  p/FuzzA'; false
+narrowed:
+	@test -z '$(RUNS)$(value CELLS)'"$$FUZZ" && test '$(GO)' = go1 && echo '--- PASS: TestA'
 garbles:
 	@echo '--- PASS: TestA'; echo , >>testdata/qualification.json
 `
@@ -132,6 +136,25 @@ func TestResultOfChangedCodeIsNotRecorded(t *testing.T) {
 	f := newFixture(t, "edits")
 	f.run(options{}, "edits was not recorded")
 	f.expect(pageFile, "| edits | Not run |")
+}
+
+func TestFailingInputOfTheFuzzerIsAResult(t *testing.T) {
+	f := newFixture(t, "finds", "good")
+	f.run(options{}, "not every step has passed")
+	f.expect(pageFile, "| finds | Failed: `p/FuzzA` |", "| good | Passed |")
+
+	// A committed input is a test, so removing it can turn a failure into a pass.
+	f.commit("fix", "")
+	f.mustGit("rm", "p/testdata/fuzz/FuzzA/0a")
+	f.run(options{repeat: regexp.MustCompile("finds")}, "uncommitted changes")
+}
+
+func TestEnvironmentDoesNotNarrowAStep(t *testing.T) {
+	for _, name := range []string{"RUNS", "CELLS", "FUZZ"} {
+		t.Setenv(name, "1")
+	}
+	t.Setenv("GO", "go1")
+	newFixture(t, "narrowed").run(options{}, "")
 }
 
 func TestNewKeepsAnUncommittedRecord(t *testing.T) {

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -54,7 +53,9 @@ func (s step) run(ctx context.Context, c checkout, out io.Writer) (result, error
 	cmd := exec.CommandContext(ctx, "make", s.args...)
 	cmd.Dir = string(c)
 	cmd.Stdout, cmd.Stderr = log, log
-	cmd.Env = withoutMakeVariables(os.Environ())
+	if cmd.Env, err = c.stepEnvironment(); err != nil {
+		return result{}, err
+	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }
 	cmd.WaitDelay = stopTimeout
@@ -77,15 +78,6 @@ func (s step) run(ctx context.Context, c checkout, out io.Writer) (result, error
 	res.Seconds = int(time.Since(began).Seconds())
 	res.Status = cmd.ProcessState.ExitCode()
 	return res, err
-}
-
-// withoutMakeVariables removes what "make qualify ARGS=..." passes to its children. The steps'
-// targets have an ARGS of their own.
-func withoutMakeVariables(environment []string) []string {
-	return slices.DeleteFunc(environment, func(variable string) bool {
-		name, _, _ := strings.Cut(variable, "=")
-		return slices.Contains([]string{"ARGS", "MAKEFLAGS", "MAKEOVERRIDES", "MFLAGS"}, name)
-	})
 }
 
 // await waits for the command, and prints the last line of its log from time to time.
