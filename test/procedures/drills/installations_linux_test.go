@@ -21,7 +21,7 @@ const (
 	migrated // the voters' directories were etcd's
 	pods     // the members of a StatefulSet
 	embedded // in an application; only simulated
-	waldir   // a separate Raft log; only simulated
+	waldir   // a separate Raft log; in one real installation
 )
 
 var featureNames = []string{
@@ -47,6 +47,7 @@ var installations = []installation{
 	{"three", topology{3, 0}, autopilot | logical},
 	{"three-etcd", topology{3, 0}, secured | budget | migrated},
 	{"three-pods", topology{3, 0}, autopilot | secured | logical | archive | budget | pods},
+	{"three-wal", topology{3, 0}, archive | waldir},
 	{"learner", topology{3, 1}, autopilot | secured | logical | archive | budget},
 	{"learner-etcd", topology{3, 1}, migrated},
 }
@@ -63,6 +64,9 @@ func (i installation) describe() string {
 		if i.has(1 << bit) {
 			parts = append(parts, name)
 		}
+	}
+	if i.has(waldir) {
+		parts = append(parts, "separate Raft log")
 	}
 	return strings.Join(parts, ", ")
 }

@@ -186,6 +186,14 @@ func TestListedCellsExist(t *testing.T) {
 	}
 }
 
+func TestEveryProcedureHasACell(t *testing.T) {
+	for _, p := range procedures {
+		if !slices.ContainsFunc(installations, p.applies) {
+			t.Errorf("%s applies to no installation", p.name)
+		}
+	}
+}
+
 func TestClassify(t *testing.T) {
 	pass := func(testing.TB) {}
 	fail := func(t testing.TB) { t.Fatalf("shop has %s", "no leader") }
