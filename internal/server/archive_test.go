@@ -508,6 +508,25 @@ func TestNewClusterLeavesTheArchive(t *testing.T) {
 	}
 }
 
+// TestArchiveOutlastsTheFirstLeadersDisk checks that the other members would recognize the archive
+// after the first leader's removal, although that leader starts before they publish their disks.
+func TestArchiveOutlastsTheFirstLeadersDisk(t *testing.T) {
+	to, err := archive.OpenDirectory(t.TempDir(), false)
+	mustSucceed(t)(nil, err)
+	archived := func(cfg *Config) { cfg.Archive = &archive.Config{Store: to, Interval: time.Hour} }
+	(&live{t: t}).bootstrap(archived, archived, archived)
+	var signs []string
+	waitFor(t, "the first run", func() bool {
+		if c, err := archive.Load(t.Context(), to); err == nil && len(c.Histories) > 0 {
+			signs = c.Histories[0].Signs()
+		}
+		return signs != nil
+	})
+	if len(signs) < 2 {
+		t.Errorf("the archive has only the sign %q", signs)
+	}
+}
+
 // TestRestoredClusterContinues checks that a restored cluster's revisions exceed all earlier ones,
 // that older revisions are compacted, and that it accepts writes.
 func TestRestoredClusterContinues(t *testing.T) {

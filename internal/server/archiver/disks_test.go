@@ -3,6 +3,7 @@ package archiver
 import (
 	"context"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -39,6 +40,35 @@ func TestSuccessionSurvivesARestart(t *testing.T) {
 			t.Errorf("signs of a new cluster in the same directory: %q", got)
 		}
 	})
+}
+
+// TestSignsOfANewCluster checks the signs that the first leader writes while the members publish
+// their disks, which is a race.
+func TestSignsOfANewCluster(t *testing.T) {
+	first := history.Epoch{Term: 2, First: 2, Last: 2, ID: 7}
+	h := &history.History{Epochs: []history.Epoch{first}, Committed: first.Last}
+	for published, want := range map[string]string{
+		",":       "a installation-7",
+		",,":      "a installation-7",
+		"a,,":     "a installation-7",
+		"a,b,,,":  "a b installation-7",
+		"a,b,c":   "a b c installation-7",
+		",b,":     "a b", // the third member may be late, and be restored by release 0.4.0
+		"a,b,":    "a b",
+		"a,b,c,,": "a b c",
+	} {
+		var members []store.Member
+		for disk := range strings.SplitSeq(published, ",") {
+			members = append(members, store.Member{Disk: disk})
+		}
+		d := &disks{
+			own: "a", members: func() []store.Member { return members },
+			history: func() *history.History { return h },
+		}
+		if got := strings.Join(d.signs(), " "); got != want {
+			t.Errorf("disks %q: got the signs %q, want %q", published, got, want)
+		}
+	}
 }
 
 type unreachable struct{ archive.Store }
