@@ -318,7 +318,7 @@ func TestCtrlCCancelsPasswordPrompt(t *testing.T) {
 }
 
 // TestDeleteAllRequiresConfirmation checks that deleting all keys requires "yes" on a terminal, and
-// no confirmation in a script.
+// --yes in a script.
 func TestDeleteAllRequiresConfirmation(t *testing.T) {
 	s := startServed(t, "http")
 	connect := "--endpoints=" + s.client
@@ -337,7 +337,10 @@ func TestDeleteAllRequiresConfirmation(t *testing.T) {
 		}
 	}
 	mustRun(t, []string{connect}, "put a 1")
-	r := runLine(t, "", "del", "--prefix", "", connect)
+	if r := runLine(t, "yes\n", "del", "--prefix", "", connect); r.status != exitUsage {
+		t.Errorf("a script without --yes: %v", r)
+	}
+	r := runLine(t, "", "del", "--prefix", "", "--yes", connect)
 	if r.out != "1\n" || !strings.HasPrefix(r.errOut, "To restore the deleted keys") {
 		t.Errorf("a script: %v", r)
 	}

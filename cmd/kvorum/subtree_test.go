@@ -65,14 +65,13 @@ func TestSubtreeWithAuthentication(t *testing.T) {
 	mustRun(t, []string{at, root}, "subtree rename a/ moved/ --keep-leases")
 }
 
-// Without a terminal there is no prompt, so the printed commands must bring the keys back.
 func TestPrintedCommandsUndoADeletion(t *testing.T) {
 	s := newServe(t, t.TempDir())
 	s.start(t)
 	t.Chdir(t.TempDir())
 	mustRun(t, s.command(), "put /app/a first", "put /app/b second")
 	for _, deletion := range [][]string{
-		{"del", "", "--prefix"}, {"subtree", "import", "-", "--prefix=/app/", "--prune"},
+		{"del", "", "--prefix", "--yes"}, {"subtree", "import", "-", "--prefix=/app/", "--prune"},
 	} {
 		deleted := runLine(t, `{"a": "changed"}`, s.command(deletion...)...)
 		_, undo, found := strings.Cut(deleted.errOut, ":\n")
@@ -88,4 +87,37 @@ func TestPrintedCommandsUndoADeletion(t *testing.T) {
 		}
 		expect(t, 0, s.command("get", "/app/", "--prefix"), "first", "second")
 	}
+}
+
+func TestScriptNeedsYesWhereAUserIsPrompted(t *testing.T) {
+	s := newServe(t, t.TempDir())
+	s.start(t)
+	for _, c := range []struct {
+		stdin string
+		args  []string
+	}{
+		{"yes\n", []string{"del", "", "--prefix"}},
+		{"", []string{"del", "", "--from-key", "--compact"}},
+		{"{}", []string{"subtree", "import", "-", "--prefix=/app/", "--prune"}},
+		{`{"/x": 2}`, []string{"subtree", "import", "-", "--prefix=/app", "--prune"}},
+		{`{"prefix": "/app/", "keys": [{"key": "/app/x", "value": "2"}]}`,
+			[]string{"subtree", "import", "-"}},
+		{"", []string{"subtree", "rename", "/app", "/new"}},
+	} {
+		mustRun(t, s.command(), "put /app/x 1", "put /apple/pie 1")
+		all := s.command("get", "", "--prefix", "-o=json")
+		before := runLine(t, "", all...)
+		r := runLine(t, c.stdin, s.command(c.args...)...)
+		if r.status != exitUsage || !strings.Contains(r.errOut, "pass --yes") {
+			t.Errorf("%q: %v", c.args, r)
+		}
+		if after := runLine(t, "", all...); after != before {
+			t.Errorf("%q changed the keys to %v", c.args, after)
+		}
+		if r := runLine(t, c.stdin, s.command(append(c.args, "--yes")...)...); r.status != 0 {
+			t.Errorf("%q with --yes: %v", c.args, r)
+		}
+	}
+	// A copy of more keys than intended destroys nothing.
+	expect(t, 0, s.command("subtree", "copy", "/new", "/copy"), "also selects")
 }

@@ -2,8 +2,8 @@ package cmdutil
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
-	"os"
 	"strconv"
 	"time"
 
@@ -37,16 +37,18 @@ func ByteProgress(p *terminal.Progress, what string) func(done, all int64) {
 // ShellWord is textutil.ShellWord.
 func ShellWord(arg string) string { return textutil.ShellWord(arg) }
 
-// Confirm prompts for the confirmation of a step that gives up data, unless yes is set.
+// Confirm prompts for the confirmation of a step that gives up data, unless yes is set. Without a
+// terminal, it prints the warning and returns a usage error.
 func Confirm(cmd *cobra.Command, yes bool, warning string) error {
-	in, isFile := cmd.InOrStdin().(*os.File)
+	if yes {
+		return nil
+	}
+	err := terminal.Confirm(cmd.Context(), cmd.InOrStdin(), cmd.ErrOrStderr(), warning)
 	switch {
-	case yes:
-	case !isFile || !terminal.Is(in) || !terminal.Is(cmd.ErrOrStderr()):
-		return usage.Errorf("nothing was changed, because there is no terminal for the " +
-			"confirmation: pass --yes")
-	case !terminal.Confirm(cmd.Context(), in, cmd.ErrOrStderr(), warning):
-		return fmt.Errorf("canceled; nothing was changed")
+	case errors.Is(err, terminal.ErrNoTerminal):
+		return usage.Errorf("nothing was changed, because %w: pass --yes", err)
+	case err != nil:
+		return fmt.Errorf("%w; nothing was changed", err)
 	}
 	return nil
 }

@@ -2,13 +2,13 @@ package keycmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
@@ -34,8 +34,8 @@ func NewDelCommand() *cobra.Command {
 		Long: `Delete a key, or a range of keys with --prefix, --from-key or --range-end, and print the number of
 keys deleted. Deleting a key that does not exist is not an error.
 
-An empty KEY with --prefix selects all keys in the cluster. On a terminal, the command then prompts
-for confirmation unless you pass --yes. Afterward, it prints the commands that restore the keys.
+An empty KEY with --prefix selects all keys in the cluster. The command then requires a
+confirmation on a terminal, or --yes. Afterward, it prints the commands that restore the keys.
 
 To free memory or space, pass --compact. It deletes the keys in batches instead of atomically, so it
 also works when the memory budget is exceeded. It compacts the history of ALL keys, as "kvorum
@@ -53,7 +53,8 @@ compact" does, and requires the same permission.`,
 		"also print the deleted keys and values")
 	cmd.Flags().BoolVar(&c.compact, "compact", false,
 		"delete in batches, and discard the old revisions of all keys")
-	cmd.Flags().BoolVar(&c.yes, "yes", false, "skip the confirmation prompt when deleting all keys")
+	cmd.Flags().BoolVar(&c.yes, "yes", false,
+		"delete all keys without a confirmation prompt; required without a terminal")
 	return cmd
 }
 
@@ -69,9 +70,12 @@ func (c *delCommand) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	if key == "" && !c.yes && !terminal.Confirm(cmd.Context(), cmd.InOrStdin(), cmd.ErrOrStderr(),
-		"This deletes all keys in the cluster at "+strings.Join(c.connect.List(), ",")+".") {
-		return errors.New("del: canceled; no keys were deleted")
+	if key == "" {
+		warning := "The key is empty, so this deletes all keys in the cluster at " +
+			strings.Join(c.connect.List(), ",") + "."
+		if err := cmdutil.Confirm(cmd, c.yes, warning); err != nil {
+			return err
+		}
 	}
 	kv, err := openSubtreeClient(&c.connect, cmd.ErrOrStderr())
 	if err != nil {

@@ -168,8 +168,6 @@ UTF-16. Keys that already have the same value are not written. An updated key ke
 		"import under this `prefix` instead of the one in the file")
 	prune := cmd.Flags().Bool("prune", false,
 		"delete keys under the prefix that are not in the file and have no lease")
-	cmd.Flags().BoolVar(&change.yes, "yes", false,
-		"skip the confirmation prompt that follows a warning about --prune on a terminal")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		file, err := procgroup.Interruptible(cmd.Context(), func() (subtree.File, error) {
 			return readSubtreeFile(cmd.InOrStdin(), args[0], change.limits.RequestBytes)

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
@@ -60,6 +61,8 @@ func addSubtreeChangeFlags(cmd *cobra.Command) *subtreeChange {
 	flags := cmd.Flags()
 	flags.BoolVar(&c.dryRun, "dry-run", false, "show the changes without applying them")
 	flags.BoolVar(&c.atomic, "atomic", false, "fail unless all changes fit in one transaction")
+	flags.BoolVar(&c.yes, "yes", false,
+		"continue after a warning without a confirmation prompt; required without a terminal")
 	flags.IntVar(&c.limits.TxnOps, "max-txn-ops", command.DefaultMaxTxnOps,
 		"maximum operations per transaction; must not exceed the members' --max-txn-ops")
 	flags.IntVar(&c.limits.RequestBytes, "max-request-bytes", command.DefaultMaxRequestBytes,
@@ -112,10 +115,11 @@ func (c *subtreeChange) run(
 	if c.dryRun {
 		return c.print(cmd.OutOrStdout(), plan, len(batches), vacated != "")
 	}
-	if n := plan.Count(subtree.Delete); n > 0 && plan.Warning != "" && !c.yes &&
-		!terminal.Confirm(cmd.Context(), cmd.InOrStdin(), cmd.ErrOrStderr(),
-			"This deletes "+textutil.Pluralize(n, "key")+".") {
-		return errors.New("canceled; nothing was written")
+	if plan.NeedsConfirmation {
+		warning := "This changes " + textutil.Pluralize(len(plan.Changes), "key") + "."
+		if err := cmdutil.Confirm(cmd, c.yes, warning); err != nil {
+			return err
+		}
 	}
 	applied, revision, err := subtree.Apply(cmd.Context(), kv.write, batches,
 		func(n int) { progress.Show("%d of %d changes applied", n, len(plan.Changes)) })

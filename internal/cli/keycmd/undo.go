@@ -10,7 +10,6 @@ import (
 )
 
 // printUndo prints the commands that write back the keys under a prefix as they were at a revision.
-// A script gets no confirmation prompt, so this is its operator's way out of a mistake.
 func printUndo(stderr io.Writer, connect *clientflags.Flags, prefix string, revision int64) {
 	file := fmt.Sprintf("undo-%d.json", revision)
 	command := func(args ...string) string {

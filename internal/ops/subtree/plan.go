@@ -63,6 +63,9 @@ type Plan struct {
 	Leased int
 	// Warning describes a likely mistake in a plan that is valid, or is empty.
 	Warning string
+	// NeedsConfirmation is set if that mistake would delete or overwrite keys, or leave the keys
+	// that an import is meant to update unchanged.
+	NeedsConfirmation bool
 }
 
 // Count returns the number of changes with the given action.
@@ -118,6 +121,7 @@ func (s Source) PlanImport(ctx context.Context, f File, prune bool) (*Plan, erro
 	}
 	slices.SortFunc(p.Changes, func(a, b Change) int { return strings.Compare(a.Key, b.Key) })
 	p.Warning = importWarning(f, p)
+	p.NeedsConfirmation = p.Warning != ""
 	return p, nil
 }
 
@@ -225,6 +229,7 @@ func (s Source) PlanCopy(ctx context.Context, o CopyOptions) (*Plan, error) {
 		return nil, fmt.Errorf("%w: %s would be overwritten, starting with %q", ErrExists,
 			textutil.Pluralize(len(conflicts), "key"), conflicts[0].Key)
 	}
+	p.NeedsConfirmation = p.Warning != "" && (o.Rename || len(conflicts) > 0)
 	return p, nil
 }
 
