@@ -18,7 +18,7 @@ type TLS struct {
 	// TrustedCAFile holds the CAs that verify the remote side. If it is set, every caller must
 	// present a certificate (mutual TLS).
 	TrustedCAFile string
-	// CRLFile lists revoked certificates.
+	// CRLFile lists revoked certificates. It requires TrustedCAFile.
 	CRLFile string
 	// AllowedCNs restricts callers to these common names. It requires TrustedCAFile.
 	AllowedCNs []string
@@ -50,6 +50,10 @@ func (t TLS) check(field string, listeners []net.Listener, urls []string) error 
 	}
 	if t.CertFile == "" || t.KeyFile == "" {
 		return fmt.Errorf("invalid Config.%s: set CertFile and KeyFile", field)
+	}
+	if t.CRLFile != "" && t.TrustedCAFile == "" {
+		return fmt.Errorf("invalid Config.%s: CRLFile has no effect on callers without a "+
+			"certificate: set TrustedCAFile", field)
 	}
 	for _, u := range urls {
 		if strings.HasPrefix(u, "http://") {

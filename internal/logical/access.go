@@ -77,9 +77,17 @@ func openWarning(e *Entry) string {
 		e.Name)
 }
 
-// forbidsOpen reports whether any machine that responds has Hosting.ForbidOpenClusters.
+// forbidsOpenHere reports whether this machine's settings forbid open clusters.
+func (m *env) forbidsOpenHere() bool {
+	root := m.roster.root()
+	// A root that is not running may have authentication.
+	mayHaveAuth := root == nil || root.Auth.Unconfirmed() || root.Local.AuthEnabled()
+	return m.cfg.ForbidOpenClusters || (mayHaveAuth && !m.cfg.AllowOpenClusters)
+}
+
+// forbidsOpen reports whether any machine that responds forbids open clusters.
 func (m *env) forbidsOpen(ctx context.Context) bool {
-	if m.cfg.ForbidOpenClusters {
+	if m.forbidsOpenHere() {
 		return true
 	}
 	return m.roster.root() != nil && slices.ContainsFunc(

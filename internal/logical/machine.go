@@ -21,9 +21,9 @@ import (
 type Hosting struct {
 	// Zone is the failure domain of the machine, or "". A cluster's members are spread over zones.
 	Zone string
-	// ForbidOpenClusters rejects requests that would leave a cluster open to any client. It also
-	// restricts the root's metrics, which describe all tenants.
-	ForbidOpenClusters bool
+	// A root with authentication rejects requests that would leave a cluster open to any client.
+	// ForbidOpenClusters extends that rule to every root, and AllowOpenClusters turns it off.
+	ForbidOpenClusters, AllowOpenClusters bool
 	// ReserveQuotas admits a member only if the disk holds the quotas of all members.
 	ReserveQuotas bool
 	// RebuildAfter, unless it is 0, is how long a machine may be down before autopilot rebuilds its
@@ -205,6 +205,9 @@ func (m *Machine) HasData() bool { return m.files.hasData() }
 
 // HasTenants reports whether the process serves the clients of any logical cluster.
 func (m *Machine) HasTenants() bool { return !m.runners.isEmpty() }
+
+// HasClusters reports whether the root has any logical cluster, on this machine or on another.
+func (m *Machine) HasClusters() bool { return len(m.catalog.view().entries) > 0 || m.HasTenants() }
 
 // HasCurrentCopies reports whether the machine holds an active cluster that, as far as its peers
 // know, has not continued without it.

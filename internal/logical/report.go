@@ -48,7 +48,7 @@ type machineStatus struct {
 	Now  time.Time
 	// Archives is set if the machine runs with --archive.
 	Archives bool `json:",omitempty"`
-	// ForbidsOpen is Hosting.ForbidOpenClusters.
+	// ForbidsOpen is set if the machine rejects open clusters; see Hosting.
 	ForbidsOpen bool `json:",omitempty"`
 	// Leaving is set while a scale-down removes the machine. The receiver may set it too.
 	Leaving bool `json:",omitempty"`
@@ -125,7 +125,7 @@ func (c clusterStatus) isFailing() bool { return c.Problem != "" && !c.Waiting }
 // serveStatus is the Reporter of statusReport.
 func (h *hosted) serveStatus(q statusQuery) any {
 	s := machineStatus{Zone: h.cfg.Zone, Now: time.Now(), Clusters: map[uint64]clusterStatus{}}
-	s.Archives, s.ForbidsOpen = h.cfg.Root.Archive != nil, h.cfg.ForbidOpenClusters
+	s.Archives, s.ForbidsOpen = h.cfg.Root.Archive != nil, h.forbidsOpenHere()
 	s.Leaving, s.ReservedQuota = h.roster.isLeaving(h.name), h.reservedQuota()
 	s.Drains = h.catalog.view().ownDrains
 	if q.Capacity {

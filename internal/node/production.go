@@ -25,16 +25,12 @@ func reviewSettings(c *Config, member *server.Server) *health.Review {
 		check(!isLocal(u) && !address.Secure(u), health.ClientPortOpen, "without TLS at "+
 			u.String())
 	}
-	check(trustsSystemCAs(clients), health.ClientPortOpen, "with any publicly issued certificate")
 	check(c.ClientTLS.Auto && !clients.HasCertificate(), health.ClientPortOpen,
 		"with a self-signed certificate")
 	for _, u := range slices.Concat(c.Peers, c.PeerTLS.urlsOf(c.PeerListeners)) {
 		check(admitsAnyone(u, peers), health.PeerPortOpen, u.String())
 	}
 	check(peers.TrustsClientsOf(clients), health.SharedCA, "the CA of the client port")
-	check(trustsSystemCAs(peers), health.SharedCA, "the system's CAs")
-	check(clients.CRLFile != "" && !clients.RequiresCertificates(), health.SecurityIgnored,
-		"client-crl-file has no effect, because clients need no certificate")
 	if c.UnappliedSecurity != nil {
 		details := c.UnappliedSecurity()
 		check(len(details) > 0, health.SecurityIgnored, strings.Join(details, "; "))
@@ -42,7 +38,7 @@ func reviewSettings(c *Config, member *server.Server) *health.Review {
 	check(c.hasNewArchiveKeys(), health.SecurityIgnored,
 		"the new keys in the file of archive-key require a restart")
 	check(member.Auth.Unguarded().Basic, health.AuthLenient, "")
-	check(!c.ForbidOpenClusters, health.OpenAllowed, "")
+	check(c.AllowOpenClusters, health.OpenAllowed, "")
 	check(s.Archive == nil, health.BackupMissing, "")
 	check(s.Archive != nil && !archive.IsEncrypted(s.Archive.Store), health.BackupUnencrypted, "")
 	check(s.Tuning.CompactionPeriod == 0 && s.Tuning.CompactionRevisions == 0, health.NoCompaction,

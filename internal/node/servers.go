@@ -112,8 +112,10 @@ func startServers(
 	if machine != nil {
 		pages.Machine = machine.NewReadiness()
 	}
-	if cfg.ForbidOpenClusters {
-		pages.Protect = func(h http.Handler) http.Handler { return rest.OnlyRoot(member.Auth, h) }
+	if machine != nil && !cfg.AllowOpenClusters {
+		pages.Protect = func(h http.Handler) http.Handler {
+			return protectTenants(cfg, machine, h, rest.OnlyRoot(member.Auth, h))
+		}
 	}
 	if cfg.HTTP.Gateway {
 		if d.gateway, err = etcdhttp.Dial(d.inProcess); err != nil {
@@ -156,6 +158,18 @@ func startServers(
 	return d, nil
 }
 
+// protectTenants selects the handler for the root's metrics and profiles, which describe all
+// tenants. Without tenants they are open, as in etcd.
+func protectTenants(cfg *Config, machine *logical.Machine, open, closed http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if cfg.ForbidOpenClusters || machine.HasClusters() {
+			closed.ServeHTTP(w, r)
+			return
+		}
+		open.ServeHTTP(w, r)
+	})
+}
+
 // serveHTTP serves HTTP on the ports. If a startup handler already serves them, it switches that
 // handler over instead.
 func (d *servers) serveHTTP(ports []*portmux.Port, early *startupHandler, server *http.Server) {
@@ -183,7 +197,9 @@ func (d *servers) newGRPCServer(
 			d.diagnostics),
 		Observer: d.metrics, Count: d.metrics.Count, Credentials: portmux.Credentials(),
 		Logger: d.log, Locked: gate.isClosed,
-		Admission: member.Admission, Joined: d.guards.join.Joined, Outage: member.Integrity.Outage,
+		// A logical cluster's port routes clients to any of its members.
+		PermanentLearner: cfg.Entry.Join.Learner || cfg.Server.Logical != nil,
+		Admission:        member.Admission, Joined: d.guards.join.Joined, Outage: member.Integrity.Outage,
 		CutOff: func() bool {
 			limit := local.LeaderlessElections * member.Local.ElectionTimeout()
 			return !member.Local.HasLeader() && d.diagnostics.LeaderlessFor() > limit

@@ -243,9 +243,6 @@ func warnOfOpenPeerPort(clients, peers *certificates, log *slog.Logger) {
 			"certificate can act as a peer and bypass authorization; "+remedy,
 			"peer-trusted-ca-file", o.TrustedCAFile,
 			"trusted-ca-file", clients.Options.TrustedCAFile)
-	case peers.used() && trustsSystemCAs(o):
-		log.Warn("the peer port trusts the system's CAs, so any publicly issued client " +
-			"certificate can act as a peer; " + remedy)
 	}
 	if !clients.used() || !clients.Options.RequiresCertificates() {
 		return
@@ -257,12 +254,6 @@ func warnOfOpenPeerPort(clients, peers *certificates, log *slog.Logger) {
 				"--peer-cert-file, --peer-key-file and --peer-trusted-ca-file", "url", u.String())
 		}
 	}
-}
-
-// trustsSystemCAs reports whether a listener accepts any publicly issued client certificate.
-func trustsSystemCAs(o tlsconfig.Options) bool {
-	return o.ClientCertAuth && o.TrustedCAFile == "" && len(o.AllowedCNs)+
-		len(o.AllowedHostnames) == 0
 }
 
 // admitsAnyone reports whether other machines can use a listen URL without a certificate.
@@ -321,6 +312,10 @@ func (t *certificates) load(c *Config, now time.Time) error {
 		if !address.Secure(u) {
 			log.Warn("scheme is http or unix while key and cert files are present; ignoring "+
 				"key and cert files", "url", u.String())
+		}
+		if !address.Secure(u) && t.Options.RequiresCertificates() {
+			log.Warn("scheme is http or unix while --client-cert-auth is enabled; ignoring "+
+				"client cert auth for this URL", "url", u.String())
 		}
 	}
 	return nil

@@ -48,7 +48,6 @@ func TestWarnsIfClientsCanActAsPeers(t *testing.T) {
 	}{
 		{"https://h:2", options{TrustedCAFile: ca.File}, "same CA"},
 		{"https://h:2", options{TrustedCAFile: copied}, "same CA"},
-		{"https://h:2", options{ClientCertAuth: true}, "system's CAs"},
 		{"https://h:2", options{}, "the peer port does not"},
 		{"http://h:2", options{TrustedCAFile: peerCA.File}, "the peer port does not"},
 		{"http://localhost:2", options{}, ""},

@@ -64,7 +64,7 @@ func (o Options) begin(
 			!utf8.ValidString(v[0]) {
 			return nil
 		}
-		if o.StrictHealth && method == pb.KV_Range_FullMethodName && m.Local.IsLearner() {
+		if method == pb.KV_Range_FullMethodName && o.rejectsReads(m) {
 			return nil
 		}
 		req := empty()

@@ -27,7 +27,7 @@ func (o Options) strictHealth(m *Member) grpc.UnaryServerInterceptor {
 		}
 		switch req := req.(type) {
 		case *pb.RangeRequest:
-			if !req.Serializable && m.Local.IsLearner() {
+			if !req.Serializable && o.rejectsReads(m) {
 				return nil, rpctypes.ErrGRPCNotSupportedForLearner
 			}
 		case *pb.StatusRequest:
@@ -41,6 +41,11 @@ func (o Options) strictHealth(m *Member) grpc.UnaryServerInterceptor {
 		}
 		return resp, err
 	}
+}
+
+// rejectsReads reports whether the member rejects the linearizable ranges of etcd's clients.
+func (o Options) rejectsReads(m *Member) bool {
+	return o.StrictHealth && !o.PermanentLearner && m.Local.IsLearner()
 }
 
 // isFromEtcdClient excludes Kvorum's own client, and the JSON gateway, which the console uses.

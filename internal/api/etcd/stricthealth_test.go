@@ -33,14 +33,19 @@ func TestStrictHealth(t *testing.T) {
 	for _, c := range []struct {
 		name, agent     string
 		strict, learner bool
+		permanent       bool
 		early, read     error
 		errors          []string
 	}{
-		{name: "default", learner: true, errors: all},
+		{name: "lenient", learner: true, errors: all},
 		{name: "voter", strict: true, early: ErrNotJoined, errors: broken},
 		{
 			name: "learner", strict: true, learner: true, early: ErrNotJoined,
 			read: rpctypes.ErrGRPCNotSupportedForLearner, errors: broken,
+		},
+		{
+			name: "permanent learner", strict: true, learner: true, permanent: true,
+			early: ErrNotJoined, errors: broken,
 		},
 		{name: "own client", agent: memberspb.UserAgentDirect, strict: true, learner: true,
 			errors: all},
@@ -53,7 +58,10 @@ func TestStrictHealth(t *testing.T) {
 				m.Requests = neverInline{m.Requests, t}
 			}
 			conn, _, _ := openWith(t, m,
-				Options{Settings: Settings{StrictHealth: c.strict}, Joined: joined},
+				Options{
+					Settings: Settings{StrictHealth: c.strict}, Joined: joined,
+					PermanentLearner: c.permanent,
+				},
 				grpc.WithUserAgent(c.agent))
 			kv, maintenance := pb.NewKVClient(conn), pb.NewMaintenanceClient(conn)
 			if _, err := maintenance.Status(ctx, &pb.StatusRequest{}); !sameStatus(err, c.early) {

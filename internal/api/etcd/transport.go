@@ -38,6 +38,9 @@ type Settings struct {
 
 // Options configures the gRPC transport. Zero fields use this package's default limits.
 type Options struct {
+	// PermanentLearner is set if clients are sent to the member even while it is a learner, so that
+	// it serves linearizable reads regardless of StrictHealth.
+	PermanentLearner bool
 	Settings
 	// MaxRequestBytes is the maximum size of a write request.
 	MaxRequestBytes int

@@ -317,25 +317,26 @@ var effects = map[string]struct {
 		func(s *node.Config) any { return s.ClientTLS.Options.KeyFile }, "", "k",
 	},
 	"client-cert-auth": {
-		"--client-cert-auth", func(
+		clientMTLS + "--client-cert-auth", func(
 			s *node.Config) any {
 			return s.ClientTLS.Options.ClientCertAuth
 		},
 		"false", "true",
 	},
 	"trusted-ca-file": {
-		"--trusted-ca-file=c", func(
+		clientMTLS + "--trusted-ca-file=c", func(
 			s *node.Config) any {
 			return s.ClientTLS.Options.TrustedCAFile
 		},
 		"", "c",
 	},
 	"client-crl-file": {
-		"--client-crl-file=c", func(s *node.Config) any { return s.ClientTLS.Options.CRLFile }, "",
+		clientMTLS + "--client-crl-file=c",
+		func(s *node.Config) any { return s.ClientTLS.Options.CRLFile }, "",
 		"c",
 	},
 	"client-cert-allowed-hostname": {
-		"--client-cert-allowed-hostname=a,b",
+		clientMTLS + "--client-cert-allowed-hostname=a,b",
 		func(s *node.Config) any { return s.ClientTLS.Options.AllowedHostnames }, "[]", "[a b]",
 	},
 	"auto-tls": {
@@ -350,11 +351,11 @@ var effects = map[string]struct {
 		func(s *node.Config) any { return s.PeerTLS.Options.KeyFile }, "", "k",
 	},
 	"peer-client-cert-auth": {
-		"--peer-client-cert-auth",
+		peerMTLS + "--peer-client-cert-auth",
 		func(s *node.Config) any { return s.PeerTLS.Options.ClientCertAuth }, "false", "true",
 	},
 	"peer-trusted-ca-file": {
-		"--peer-trusted-ca-file=c",
+		peerMTLS + "--peer-trusted-ca-file=c",
 		func(s *node.Config) any { return s.PeerTLS.Options.TrustedCAFile }, "", "c",
 	},
 	"peer-client-cert-file": {
@@ -366,20 +367,22 @@ var effects = map[string]struct {
 		func(s *node.Config) any { return s.PeerTLS.Options.ClientKeyFile }, "", "k",
 	},
 	"shared-crl-file": {
-		"--shared-crl-file=c", func(s *node.Config) any { return s.SharedCRLFile }, "", "c",
+		clientMTLS + "--shared-crl-file=c",
+		func(s *node.Config) any { return s.SharedCRLFile }, "", "c",
 	},
 	"peer-crl-file": {
-		"--peer-crl-file=c", func(s *node.Config) any { return s.PeerTLS.Options.CRLFile }, "", "c",
+		peerMTLS + "--peer-crl-file=c",
+		func(s *node.Config) any { return s.PeerTLS.Options.CRLFile }, "", "c",
 	},
 	"peer-cert-allowed-cn": {
-		"--peer-cert-allowed-cn=a,b", func(
+		peerMTLS + "--peer-cert-allowed-cn=a,b", func(
 			s *node.Config) any {
 			return s.PeerTLS.Options.AllowedCNs
 		},
 		"[]", "[a b]",
 	},
 	"peer-cert-allowed-hostname": {
-		"--peer-cert-allowed-hostname=a,b",
+		peerMTLS + "--peer-cert-allowed-hostname=a,b",
 		func(s *node.Config) any { return s.PeerTLS.Options.AllowedHostnames }, "[]", "[a b]",
 	},
 	"peer-auto-tls": {

@@ -37,7 +37,6 @@ func TestStartsWhereEtcdStarts(t *testing.T) {
 		{args: "--snapshot-count=18446744073709551615"},
 		{args: "--max-request-bytes=2147483647", warning: "using the maximum"},
 		{args: "--cert-file=without-key"},
-		{args: "--peer-cert-allowed-cn=a --peer-cert-allowed-hostname=b"},
 		{args: "--name=rack/a"},
 		{args: "--name=a --initial-cluster=default=http://localhost:2380"},
 		{args: "--initial-cluster=default=http://127.0.0.1:2380 " +

@@ -11,7 +11,8 @@ import (
 )
 
 // prerequisites are the flags without which some others are rejected.
-var prerequisites = []string{"--autopilot-if-new", "--join=http://h:1"}
+var prerequisites = strings.Fields(clientMTLS + peerMTLS + "--autopilot-if-new --join=http://h:1 " +
+	"--peer-client-cert-file=c --peer-client-key-file=k")
 
 // example returns a value for a flag that is not its default, and that value as fmt prints it.
 func example(f *Flag) (text, printed string) {
@@ -101,6 +102,9 @@ func settingsOf(c *node.Config) map[string]any {
 func TestEverySettingHasAFlag(t *testing.T) {
 	unset := settingsOf(new(node.Config))
 	delete(unset, "etcdhttp.Settings.Embedded") // function Embedded sets it
+	if mustParse(t, "--forbid-open-clusters=false").AllowOpenClusters {
+		delete(unset, "logical.Hosting.AllowOpenClusters") // the second field of that flag
+	}
 	for _, f := range Flags() {
 		before, after := changes(t, &f)
 		if after == nil {

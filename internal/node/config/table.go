@@ -573,7 +573,8 @@ var table = []Flag{
 	},
 	{
 		Name: "learner", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
-		Help:  "With --join, remain a learner: host logical clusters without enlarging the quorum",
+		Help: "With --join, remain a learner: serve clients and host logical clusters without " +
+			"enlarging the quorum",
 		field: func(c *node.Config) any { return &c.Entry.Join.Learner },
 	},
 	{
@@ -583,11 +584,12 @@ var table = []Flag{
 		field: func(c *node.Config) any { return &c.Zone },
 	},
 	{
-		Name: "forbid-open-clusters", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
-		Help: "Reject any request that would leave a logical cluster with neither " +
-			"authentication nor a client name, and require the root role for /metrics and " +
-			"/debug/ on the root's client and peer URLs; set it on all members",
-		field: func(c *node.Config) any { return &c.ForbidOpenClusters },
+		Name: "forbid-open-clusters", Kind: Bool, Group: Own, Default: "true", NoEtcdVariable: true,
+		Embeddable: true,
+		Help: "If the root has authentication, reject any request that would leave a logical " +
+			"cluster with neither authentication nor a client name, and require the root role " +
+			"for /metrics and /debug/ on the root's client and peer URLs once logical clusters " +
+			"exist. Set explicitly, it applies without those conditions",
 	},
 	{
 		Name: "share-process-metrics", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
@@ -838,10 +840,11 @@ var table = []Flag{
 		Embeddable: true,
 	},
 	{
-		Name: "strict-health", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
-		Help: "Answer etcd's gRPC clients as installers expect: a learner rejects linearizable " +
-			"ranges, and Status fails until the member has joined and omits exhausted limits " +
-			"and --force-new-cluster from its errors",
+		Name: "strict-health", Kind: Bool, Group: Own, Default: "true", NoEtcdVariable: true,
+		Embeddable: true,
+		Help: "Answer etcd's gRPC clients as installers expect: a learner without --learner " +
+			"rejects linearizable ranges, and Status fails until the member has joined and " +
+			"omits exhausted limits and --force-new-cluster from its errors",
 		field: func(c *node.Config) any { return &c.GRPC.StrictHealth },
 	},
 	{

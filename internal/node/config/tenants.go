@@ -47,6 +47,14 @@ func (s *builder) addFairness() error {
 	return nil
 }
 
+// addOpenClusters converts --forbid-open-clusters. Its default applies only under a root with
+// authentication, so that a cluster without any access control works without flags.
+func (s *builder) addOpenClusters() {
+	const flag = "forbid-open-clusters"
+	s.AllowOpenClusters = !s.flags.Bool(flag)
+	s.ForbidOpenClusters = s.flags.Bool(flag) && s.flags.Given(flag)
+}
+
 // addAudit converts the flags of the audit log. The daemon replaces the path "stdout" with a
 // stream.
 func (s *builder) addAudit() error {

@@ -1,9 +1,12 @@
 package config
 
 import (
+	"cmp"
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/util/address"
@@ -21,42 +24,127 @@ func (s *builder) addTLS() {
 		t.ValidYears = f.Int("self-signed-cert-validity")
 	}
 	s.PeerTLS.Options.CheckAddress = !f.Bool("peer-skip-client-san-verification")
+	s.addOpenClusters()
 }
 
-// checkTLS validates the TLS options, and checks that every TLS listen URL has a certificate.
+// tlsPort has the settings of the client URLs or of the peer URLs.
+type tlsPort struct {
+	node.TLS
+	// kind is "client" or "peer", and prefix starts the names of most of its flags.
+	kind, prefix string
+	// urls serve the clients or the peers. metrics only use the same TLS settings.
+	urls, metrics []*url.URL
+	// dialFlags name the URLs whose servers the member verifies with the port's CA.
+	dialFlags []string
+}
+
+// checkTLS validates the TLS options, and checks that they can take effect.
 func (s *builder) checkTLS() error {
-	for _, t := range []struct {
-		node.TLS
-		certFlag, autoFlag string
-		urls               []*url.URL
-	}{
+	for _, p := range []tlsPort{
 		{
-			s.ClientTLS, "cert-file", "auto-tls",
-			slices.Concat(s.Clients, s.HTTPClients, s.Metrics, s.REST),
+			TLS: s.ClientTLS, kind: "client", dialFlags: []string{"join"},
+			urls: slices.Concat(s.Clients, s.HTTPClients, s.REST), metrics: s.Metrics,
 		},
-		{s.PeerTLS, "peer-cert-file", "peer-auto-tls", s.Peers},
+		{
+			TLS: s.PeerTLS, kind: "peer", prefix: "peer-", urls: s.Peers,
+			dialFlags: []string{"join", "initial-cluster", "initial-advertise-peer-urls"},
+		},
 	} {
-		i := slices.IndexFunc(t.urls, address.Secure)
-		checked := t.Options
-		if i < 0 { // without a TLS listener, etcd checks only ciphers and versions
-			checked = tlsconfig.Options{
-				CipherSuites: checked.CipherSuites, MinVersion: checked.MinVersion,
-				MaxVersion: checked.MaxVersion,
-			}
+		if err := p.checkCertificate(); err != nil {
+			return err
 		}
-		if err := checked.Check(); err != nil {
-			return usage.Errorf("--%s and related flags: %w", t.certFlag, err)
-		}
-		switch {
-		case t.Options.HasCertificate() || t.Auto || i < 0:
+		if s.forCommand { // a command opens no port
 			continue
-		case slices.Contains(s.Metrics, t.urls[i]): // the message starts with etcd's text
-			return usage.Errorf("client TLS key/cert (--cert-file, --key-file) must be provided "+
-				"for metrics secure url %s; --auto-tls generates a certificate", t.urls[i])
 		}
-		return usage.Errorf("no certificate is configured for %s: set --%s and --%s, or generate "+
-			"one with --%s", t.urls[i], t.certFlag, strings.Replace(t.certFlag, "cert", "key", 1),
-			t.autoFlag)
+		if err := cmp.Or(s.checkPlaintext(p), p.checkTrustedCA()); err != nil {
+			return err
+		}
+	}
+	hasCA := s.ClientTLS.Options.TrustedCAFile != "" || s.PeerTLS.Options.TrustedCAFile != ""
+	if s.SharedCRLFile != "" && !hasCA {
+		return usage.Errorf("--shared-crl-file requires --trusted-ca-file or " +
+			"--peer-trusted-ca-file: set one of them to the CA that signs the lists")
 	}
 	return nil
+}
+
+// checkCertificate validates the options, and checks that every TLS listen URL has a certificate.
+func (p tlsPort) checkCertificate() error {
+	urls := slices.Concat(p.urls, p.metrics)
+	i := slices.IndexFunc(urls, address.Secure)
+	checked := p.Options
+	if i < 0 { // without a TLS listener, etcd checks only ciphers and versions
+		checked = tlsconfig.Options{
+			CipherSuites: checked.CipherSuites, MinVersion: checked.MinVersion,
+			MaxVersion: checked.MaxVersion,
+		}
+	}
+	if err := checked.Check(); err != nil {
+		return usage.Errorf("--%scert-file and related flags: %w", p.prefix, err)
+	}
+	switch {
+	case p.Options.HasCertificate() || p.Auto || i < 0:
+		return nil
+	case slices.Contains(p.metrics, urls[i]): // the message starts with etcd's text
+		return usage.Errorf("client TLS key/cert (--cert-file, --key-file) must be provided "+
+			"for metrics secure url %s; --auto-tls generates a certificate", urls[i])
+	}
+	return usage.Errorf("no certificate is configured for %s: set --%scert-file and "+
+		"--%[2]skey-file, or generate one with --%[2]sauto-tls", urls[i], p.prefix)
+}
+
+// restriction returns a flag that restricts the callers of the port by their certificates, or "".
+func (p tlsPort) restriction() string {
+	switch o := p.Options; {
+	case o.ClientCertAuth:
+		return p.prefix + "client-cert-auth"
+	case len(o.AllowedCNs) > 0:
+		return p.kind + "-cert-allowed-cn"
+	case len(o.AllowedHostnames) > 0:
+		return p.kind + "-cert-allowed-hostname"
+	case o.CRLFile != "":
+		return p.kind + "-crl-file"
+	}
+	return ""
+}
+
+// checkTrustedCA rejects a restriction without a CA. The port would request no certificate, or
+// accept any name that one of the system's CAs has signed.
+func (p tlsPort) checkTrustedCA() error {
+	flag := p.restriction()
+	hasTLS := slices.ContainsFunc(slices.Concat(p.urls, p.metrics), address.Secure)
+	if flag == "" || !hasTLS || p.Options.TrustedCAFile != "" {
+		return nil
+	}
+	return usage.Errorf("--%s requires --%strusted-ca-file: set it to the CA that signs the %s "+
+		"certificates; to trust the system's CAs, specify their bundle", flag, p.prefix, p.kind)
+}
+
+// checkPlaintext rejects a restriction on a port without TLS, which would admit every caller.
+func (s *builder) checkPlaintext(p tlsPort) error {
+	if slices.ContainsFunc(p.urls, address.Secure) {
+		return nil
+	}
+	started := node.Started(vfs.Default, s.Server.DataDir)
+	// A running cluster switches to TLS in two rolling restarts: first the files, then the URLs.
+	if started && p.Options.HasCertificate() {
+		return nil
+	}
+	flag := p.restriction()
+	// A CA also verifies servers. For a member with data, the flags need not name those.
+	if flag == "" && p.Options.TrustedCAFile != "" && !started && !s.dialsTLS(p) {
+		flag = p.prefix + "trusted-ca-file"
+	}
+	if flag == "" {
+		return nil
+	}
+	return usage.Errorf("--%s has no effect, because no %s URL uses TLS: use https in "+
+		"--listen-%[2]s-urls, with --%[3]scert-file and --%[3]skey-file, or remove the setting "+
+		"if a proxy verifies the certificates", flag, p.kind, p.prefix)
+}
+
+// dialsTLS reports whether a new member may verify a server with the CA of the port.
+func (s *builder) dialsTLS(p tlsPort) bool {
+	hasHTTPS := func(flag string) bool { return strings.Contains(s.flags.Text(flag), "https://") }
+	return slices.ContainsFunc(p.dialFlags, hasHTTPS)
 }

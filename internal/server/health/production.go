@@ -74,7 +74,8 @@ var checklist = []row{
 	{
 		code: OpenAllowed, severity: Error, scope: ScopeMember,
 		message: "{member} allows logical clusters without access control",
-		remedy:  "set --forbid-open-clusters, and let Prometheus scrape --listen-metrics-urls",
+		remedy:  "remove --forbid-open-clusters=false, and let Prometheus scrape " +
+			"--listen-metrics-urls",
 	},
 	{
 		code: NoRedundancy, severity: Error, scope: ScopeStore,
