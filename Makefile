@@ -12,7 +12,7 @@ CYCLES ?= 200
 KILLS ?= 100
 CUTS ?= 0s,3s,4s,12s
 # The latest release, as it is named in testdata/releases.
-PREVIOUS = 0.6.0
+PREVIOUS = 0.7.0
 # "make lint" vets the code. Many tests mostly wait, so more packages run than there are cores. The
 # compiler and the linker would spend a fifth of their time on garbage collection.
 TEST_FLAGS = -vet=off -p $$(($$(getconf _NPROCESSORS_ONLN) + 2)) \

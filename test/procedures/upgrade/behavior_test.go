@@ -24,7 +24,7 @@ type change struct {
 	notice string
 }
 
-const lastRelease = "0.6.0"
+const lastRelease = "0.7.0"
 
 // TestBehavior compares the current source with the last release.
 func TestBehavior(t *testing.T) {

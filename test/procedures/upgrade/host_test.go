@@ -22,7 +22,7 @@ var testHost = flag.Bool("host", false, "also test package host, which compiles 
 // hostReleases maps the releases that have package host to their commits.
 var hostReleases = map[string]string{
 	"8451e20": "8451e20", "0.2.0": "93d1fead", "0.3.0": "71e35774", "0.4.0": "385305d8",
-	"0.5.0": "123af37b", "0.6.0": "fda71df2",
+	"0.5.0": "123af37b", "0.6.0": "fda71df2", "0.7.0": "2755810c",
 }
 
 const (

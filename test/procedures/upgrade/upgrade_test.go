@@ -23,6 +23,7 @@ const levelMetric = "kvorum_feature_level"
 // releasedLevels has the highest feature level of each release. It is 0 for those without levels.
 var releasedLevels = map[string]float64{
 	"e8515da": 0, "8451e20": 0, "0.2.0": 1, "0.3.0": 2, "0.4.0": 3, "0.5.0": 4, "0.6.0": 4,
+	"0.7.0": 5,
 }
 
 var must = harness.Must
