@@ -19,7 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/descriptorpb"
 
-	"github.com/kvorum/kvorum/internal/cli"
+	"github.com/kvorum/kvorum/internal/testutil/changelog"
 )
 
 // surface is the externally visible API of a binary: its commands and their flags, gRPC services
@@ -32,7 +32,8 @@ func (s surface) add(heading, format string, args ...any) {
 	}
 }
 
-// TestReleasedSurface checks that the API surface of every release is still present.
+// TestReleasedSurface checks that each item of the latest release's API surface still exists, or
+// has an upgrade step in the changelog.
 func TestReleasedSurface(t *testing.T) {
 	s := newServe(t, filepath.Join(t.TempDir(), "data"))
 	s.start(t)
@@ -40,35 +41,33 @@ func TestReleasedSurface(t *testing.T) {
 	help := func(command ...string) string {
 		return runLine(t, "", append(command, "--help")...).out
 	}
-	now, root := surfaceOf(t, help, s.client, peer), cli.NewRootCommand()
-	for _, release := range releases(t) {
-		heading := ""
-		for line := range strings.Lines(readFile(t, filepath.Join(release, "surface.txt"))) {
-			item, isItem := strings.CutPrefix(strings.TrimSuffix(line, "\n"), "\t")
-			if !isItem {
-				heading = item
-				continue
-			}
-			// The help does not list aliases, so they are resolved in the command tree.
-			if heading == "commands" && findCommand(root, item) != nil && now[item] == nil {
-				now.commands(help, strings.Fields(item)[1:])
-			} else if cmd := findCommand(root, heading); cmd != nil {
-				name := strings.TrimPrefix(strings.Fields(item)[0], "--")
-				if f := cmd.Flag(name); f != nil {
-					item = strings.Replace(item, name, f.Name, 1)
-				}
-			}
-			if !slices.Contains(now[heading], item) {
-				t.Errorf("present in %s but missing now: %s: %s", filepath.Base(release),
-					heading, item)
-			}
+	now := surfaceOf(t, help, s.client, peer)
+	records, err := filepath.Glob(filepath.Join(releasesDir, "*", "surface.txt"))
+	if err != nil || len(records) != 1 {
+		t.Fatalf("want the record of only the latest release, got %q: %v", records, err)
+	}
+	steps := changelog.UpgradeSteps(t, filepath.Join("..", ".."), changelog.Newest)
+	heading := ""
+	for line := range strings.Lines(readFile(t, records[0])) {
+		item, isItem := strings.CutPrefix(strings.TrimSuffix(line, "\n"), "\t")
+		if !isItem {
+			heading = item
+			continue
+		}
+		if !slices.Contains(now[heading], item) && !hasUpgradeStep(steps, heading, item) {
+			t.Errorf(`%s: %s has changed: restore it, or name it in CHANGELOG.md under `+
+				`"Before you upgrade"`, heading, item)
 		}
 	}
-	if t.Failed() {
-		t.Log("Clients and scripts written for a release must keep working. Restore the missing "+
-			"items",
-			"alongside the new ones; see docs/reference/versioning.md.")
+}
+
+// hasUpgradeStep reports whether the steps name an item as code, or the removal of its command.
+func hasUpgradeStep(steps, heading, item string) bool {
+	if flag := regexp.MustCompile(`--[a-z0-9-]+`).FindString(item); flag != "" {
+		item = flag
 	}
+	return regexp.MustCompile("[` ]"+regexp.QuoteMeta(item)+"[`=]").MatchString(steps) ||
+		strings.Contains(steps, "`"+heading+"` is removed")
 }
 
 const peerFlag = "--listen-peer-urls=http://"

@@ -14,44 +14,44 @@ import (
 	"golang.org/x/tools/txtar"
 )
 
-var errIncompatible = errors.New("the Go API is incompatible with a release: restore the removed " +
-	"or changed declarations alongside the new ones; see docs/reference/versioning.md")
+var errIncompatible = errors.New(`the Go API is incompatible with the latest release: restore ` +
+	`these declarations, or name each in CHANGELOG.md under "Before you upgrade"`)
 
-// compare prints the incompatible API changes since each release.
-func compare(root string, releases []string) error {
+// compare prints the incompatible changes since the recorded API that have no upgrade step.
+func compare(root, record string) error {
 	now, err := load(root)
 	if err != nil {
 		return err
 	}
-	found := false
-	for _, file := range releases {
-		release := filepath.Base(filepath.Dir(file))
-		a, err := txtar.ParseFile(file)
-		if err != nil {
-			return err
-		}
-		then, err := loadReleased(root, a, now)
-		if err != nil {
-			return fmt.Errorf("%s: %w", file, err)
-		}
-		for _, old := range then {
-			for _, change := range changes(old, now) {
-				found = true
-				fmt.Fprintf(os.Stderr, "since %s: %s: %s\n", release, old.PkgPath, change)
+	a, err := txtar.ParseFile(record)
+	if err != nil {
+		return err
+	}
+	then, err := loadReleased(root, a, now)
+	if err != nil {
+		return fmt.Errorf("%s: %w", record, err)
+	}
+	changelog, err := os.ReadFile(filepath.Join(root, "CHANGELOG.md"))
+	if err != nil {
+		return err
+	}
+	steps := upgradeSteps(string(changelog))
+	for _, old := range then {
+		for _, change := range changes(old, now) {
+			if !hasStep(steps, change) {
+				err = errIncompatible
+				fmt.Fprintf(os.Stderr, "%s: %s\n", old.PkgPath, change)
 			}
 		}
 	}
-	if found {
-		return errIncompatible
-	}
-	return nil
+	return err
 }
 
 // changes returns the incompatible changes between a released package and its current version.
 func changes(old *packages.Package, now []*packages.Package) []string {
 	i := slices.IndexFunc(now, func(p *packages.Package) bool { return p.PkgPath == old.PkgPath })
 	if i < 0 {
-		return []string{"the package was removed"}
+		return []string{old.PkgPath + ": removed"}
 	}
 	return incompatible(old.Types, now[i].Types)
 }

@@ -93,3 +93,23 @@ func TestRecordedAPI(t *testing.T) {
 		}
 	}
 }
+
+func TestBreakNeedsUpgradeStep(t *testing.T) {
+	steps := upgradeSteps("# Changelog\n\n## Unreleased\n\n### Before you upgrade\n\n" +
+		"- Delete `host.Config.Strict`, `Close` and `client/old`. Name is prose.\n\n" +
+		"### Other changes\n\n- `Open` is faster.\n\n" +
+		"## 0.1.0\n\n### Before you upgrade\n\n- Delete `Leader`.\n")
+	for change, want := range map[string]bool{
+		"Config.Strict: removed":                    true,
+		"(*Member).Close: removed":                  true,
+		"example.com/kvorum/client/old: removed":    true,
+		"Config.Name: changed from string to bytes": false,
+		"Config.StrictRestore: removed":             false,
+		"Open: changed":                             false,
+		"Leader: value changed":                     false,
+	} {
+		if got := hasStep(steps, change); got != want {
+			t.Errorf("%s: has a step: %v, want %v", change, got, want)
+		}
+	}
+}

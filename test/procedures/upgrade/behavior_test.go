@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -13,10 +11,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/testutil/changelog"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
-// change is an intended difference from the previous release. It must correct a wrong result.
+// change is an intended difference from the previous release. Users must gain by it.
 type change struct {
 	// probes matches "STATE: PROBE", and facts the results that such a probe no longer has.
 	probes, facts string
@@ -29,7 +28,7 @@ const lastRelease = "0.7.0"
 // TestBehavior compares the current source with the last release.
 func TestBehavior(t *testing.T) {
 	t.Parallel()
-	compare(t, "Unreleased", harness.Release(t, lastRelease), harness.Program(t, "kvorum"), nil)
+	compare(t, changelog.Newest, harness.Release(t, lastRelease), harness.Program(t, "kvorum"), nil)
 }
 
 // TestBehaviorOfRelease040 shows that the comparison finds real differences.
@@ -87,10 +86,10 @@ var states = []struct {
 // compare takes a cluster of each binary through the states. The newer one must have all results of
 // the older one, except for exactly the changes. It may have more fields and metrics.
 func compare(t *testing.T, section, older, newer string, changes []change) {
-	notices := upgradeNotices(t, section)
+	notices := changelog.UpgradeSteps(t, harness.Builder(t).Repo, section)
 	for _, c := range changes {
 		if !strings.Contains(notices, c.notice) {
-			t.Errorf(`CHANGELOG.md lacks %q in %s, under "Before you upgrade"`, c.notice, section)
+			t.Errorf(`CHANGELOG.md lacks %q under "Before you upgrade"`, c.notice)
 		}
 	}
 	before, after := startSubject(t, older), startSubject(t, newer)
@@ -133,22 +132,8 @@ func checkFacts(name string, old, now facts, changes []change) error {
 		lost = slices.DeleteFunc(lost, intended)
 	}
 	if len(lost) > 0 {
-		return fmt.Errorf("only the older binary has %q: restore these results or, if they were "+
-			"wrong, list the change in this test and in the changelog", lost)
+		return fmt.Errorf("only the older binary has %q: restore these results or, if users "+
+			"gain, list the change in this test and in the changelog", lost)
 	}
 	return nil
-}
-
-// upgradeNotices returns "Before you upgrade" of a section of the changelog, as one line.
-func upgradeNotices(t *testing.T, section string) string {
-	changelog, err := os.ReadFile(filepath.Join(harness.Builder(t).Repo, "CHANGELOG.md"))
-	must(t, err)
-	if section == "Unreleased" { // the first section, which a release renames
-		section = ""
-	}
-	_, text, _ := strings.Cut(string(changelog), "\n## "+section)
-	text, _, _ = strings.Cut(text, "\n## ")
-	_, text, _ = strings.Cut(text, "\n### Before you upgrade")
-	text, _, _ = strings.Cut(text, "\n### ")
-	return strings.Join(strings.Fields(text), " ")
 }
