@@ -38,6 +38,7 @@ type set struct {
 	node    *fakekubelet.Node
 	volumes string
 	account string // directory with the service account credentials
+	peerTLS string // directory with the files of the Secret kvorum-peer
 	environ []string
 
 	mu       sync.Mutex
@@ -57,6 +58,7 @@ func newSet(t *testing.T, program, file string) *set {
 	})
 	must(t, err)
 	s.serveAPI()
+	s.createPeerSecret()
 	closeNames, err := fakekubelet.ServeNames(s.lookup)
 	must(t, err)
 	t.Cleanup(func() { _ = closeNames() })
@@ -106,6 +108,15 @@ func (s *set) read(file string) error {
 		}
 		c := &s.spec.Containers[0]
 		c.Mounts = append(c.Mounts, fakekubelet.Mount{Name: "account", Path: accountDir, ReadOnly: true})
+	}
+}
+
+func (s *set) createPeerSecret() {
+	s.peerTLS = s.t.TempDir()
+	ca := certtest.NewAuthority(s.t, s.peerTLS, "ca")
+	pair := ca.Issue("tls", s.service, s.service, "*."+s.service+"."+namespace+".svc")
+	for _, file := range []string{ca.File, pair.Cert, pair.Key} {
+		must(s.t, os.Chmod(file, 0o644)) // the pods run as another user
 	}
 }
 
@@ -176,7 +187,7 @@ func (s *set) startLocked(ordinal int) (*fakekubelet.Pod, error) {
 	}
 	p, err := s.node.Start(fakekubelet.Config{
 		Name: name, Namespace: namespace, Spec: s.spec, Env: s.environ,
-		Volumes: map[string]string{"data": volume, "account": s.account},
+		Volumes: map[string]string{"data": volume, "account": s.account, "peer-tls": s.peerTLS},
 	})
 	s.pods[name] = p
 	return p, err

@@ -36,7 +36,7 @@ serve kvorum kvorum serve
 plain=false
 case $registry in localhost:* | 127.0.0.1:*) plain=true ;; esac
 image=$(bin/helm template kvorum "oci://$registry/charts/kvorum" --version "$version" \
-  --plain-http="$plain" | awk '$1 == "image:" { print $2 }' | tr -d '"' | sort -u)
+  --plain-http="$plain" --set tls.peerSecret=peer | awk '$1 == "image:" { print $2 }' | tr -d '"' | sort -u)
 [ "$image" = "$registry/kvorum:$version" ] || { echo "the chart uses the image $image" >&2; exit 1; }
 pull "$image"
 serve /kvorum /kvorum serve

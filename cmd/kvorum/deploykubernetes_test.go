@@ -99,7 +99,7 @@ func TestKubernetesManifest(t *testing.T) {
 	}
 	for _, url := range append(slices.Clone(member.Server.AdvertiseClientURLs),
 		member.Server.InitialCluster["kvorum-0"]...) {
-		if !strings.HasPrefix(url, "http://kvorum-0."+names.Metadata.Name+".here.svc:") {
+		if !strings.Contains(url, "://kvorum-0."+names.Metadata.Name+".here.svc:") {
 			t.Errorf("the member advertises %s", url)
 		}
 	}
@@ -135,7 +135,7 @@ func TestRestoreManifest(t *testing.T) {
 	const name = "kvorum-0"
 	for flag, want := range map[string]string{
 		"name": name, "data-dir": pod.VolumeMounts[0].MountPath, "initial-cluster-token": "kvorum",
-		"initial-cluster": name + "=http://" + name + "." + set.ServiceName + ".default.svc:2380",
+		"initial-cluster": name + "=https://" + name + "." + set.ServiceName + ".default.svc:2380",
 	} {
 		if got := found.Flag(flag).Value.String(); got != want {
 			t.Errorf("--%s is %s, want %s", flag, got, want)

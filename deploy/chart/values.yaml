@@ -95,7 +95,7 @@ logicalClusters:
 
 tls:
   # The members' certificate: a secret with tls.crt, tls.key and ca.crt, or one that
-  # cert-manager issues. Without either, connections are not encrypted.
+  # cert-manager issues. Without either, client connections are not encrypted.
   # docs/operations/kubernetes.md lists the required names. Do not give this secret to applications:
   # its key grants access to the peer port.
   secret: ""
@@ -105,8 +105,14 @@ tls:
     issuerGroup: "" # for an external issuer, such as awspca.cert-manager.io
   # Requires clients to present a certificate signed by ca.crt (mutual TLS).
   clientCertAuth: false
+  # Whether the peer port requires mutual TLS: true, false, prepare or auto. With false, any pod can
+  # act as a member, and read and change all data. With auto, it is on, except in an existing
+  # cluster without certificates. To change it in a running cluster, first upgrade with prepare,
+  # which installs the certificates without using them.
+  peers: auto
   # A secret with a certificate from a separate CA for the peer port, so that the clients' CA cannot
-  # issue a member's identity. It requires clientCertAuth.
+  # issue a member's identity. By default, the peer port uses the members' certificate or, without
+  # one, a certificate that Helm generates. "helm template" and Argo CD cannot generate it.
   peerSecret: ""
   # A secret with a client certificate (tls.crt, tls.key and ca.crt) for the load job. If
   # clientCertAuth is set and this is empty, the job uses the members' certificate.

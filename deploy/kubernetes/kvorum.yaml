@@ -1,8 +1,16 @@
 # A three-member cluster, generated from deploy/chart by "make manifest". Build the image
-# (make images), set its name below, and run:
+# (make images), and set its name below. Create the certificate that protects the peer port, with
+# your namespace in place of "default", and then the cluster:
 #
+#   openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 36500 \
+#     -subj /CN=kvorum-members -keyout tls.key -out tls.crt \
+#     -addext 'subjectAltName=DNS:kvorum-members,DNS:*.kvorum-members.default.svc'
+#   kubectl create secret generic kvorum-peer --from-file=tls.crt,tls.key,ca.crt=tls.crt
 #   kubectl apply -f deploy/kubernetes/kvorum.yaml
 #   kubectl exec kvorum-0 -- /kvorum status
+#
+# If the cluster already runs without that certificate, first apply a copy of this file in which
+# both peer URLs start with http://, and wait for the rollout.
 #
 # Clients in the same namespace can connect to http://kvorum:2379. To scale the cluster:
 #
@@ -124,16 +132,23 @@ spec:
             - --data-dir=/data
             - --listen-client-urls=http://0.0.0.0:2379
             - --advertise-client-urls=http://$(POD_NAME).kvorum-members.$(POD_NAMESPACE).svc:2379
-            - --listen-peer-urls=http://0.0.0.0:2380
-            - --initial-advertise-peer-urls=http://$(POD_NAME).kvorum-members.$(POD_NAMESPACE).svc:2380
+            - --listen-peer-urls=https://0.0.0.0:2380
+            - --initial-advertise-peer-urls=https://$(POD_NAME).kvorum-members.$(POD_NAMESPACE).svc:2380
             - --listen-metrics-urls=http://0.0.0.0:2381
             - --initial-cluster-token=kvorum
             # Members beyond this number join the existing cluster.
             - --bootstrap-expect=3
             - --discover=dns:kvorum-members
             - --statefulset=kvorum
+            - --peer-cert-file=/peer-tls/tls.crt
+            - --peer-key-file=/peer-tls/tls.key
+            - --peer-trusted-ca-file=/peer-tls/ca.crt
+            - --peer-client-cert-auth
+            # The CA may also sign client certificates. Only the members' certificate has this name.
+            - --peer-cert-allowed-hostname=$(POD_NAME).kvorum-members.$(POD_NAMESPACE).svc
             - "--auto-compaction-mode=periodic"
             - "--auto-compaction-retention=1h"
+            - "--peer-skip-client-san-verification=true"
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
@@ -148,6 +163,9 @@ spec:
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: peer-tls, mountPath: /peer-tls, readOnly: true}
+      volumes:
+        - {name: peer-tls, secret: {secretName: kvorum-peer, defaultMode: 0440}}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:

@@ -45,7 +45,7 @@ spec:
             # - --rehearsal                            # for a test
             - --data-dir=/data
             - --name=kvorum-0
-            - --initial-cluster=kvorum-0=http://kvorum-0.kvorum-members.default.svc:2380
+            - --initial-cluster=kvorum-0=https://kvorum-0.kvorum-members.default.svc:2380
             - --initial-cluster-token=kvorum
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
           volumeMounts: [{name: data, mountPath: /data}]

@@ -12,10 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"helm.sh/helm/v4/pkg/chart/common"
-	"helm.sh/helm/v4/pkg/chart/common/util"
 	"helm.sh/helm/v4/pkg/chart/v2/loader"
-	"helm.sh/helm/v4/pkg/engine"
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -42,6 +39,7 @@ var kinds = []struct {
 	{"ServiceAccount", func() any { return new(corev1.ServiceAccount) }},
 	{"Role", func() any { return new(rbacv1.Role) }},
 	{"RoleBinding", func() any { return new(rbacv1.RoleBinding) }},
+	{"Secret", func() any { return new(corev1.Secret) }},
 	{"ConfigMap", func() any { return new(corev1.ConfigMap) }},
 	{"Service", func() any { return new(corev1.Service) }},
 	{"PodDisruptionBudget", func() any { return new(policyv1.PodDisruptionBudget) }},
@@ -63,7 +61,13 @@ type object struct {
 // render renders the chart as "helm install kvorum" would. It fails the test on unknown fields.
 func render(t *testing.T, values string) (out []object, notes string) {
 	t.Helper()
-	files, err := renderFiles(t, values)
+	return newCluster(t).renderObjects(values)
+}
+
+func (c *cluster) renderObjects(values string) (out []object, notes string) {
+	t := c.t
+	t.Helper()
+	files, err := c.render(values)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,26 +86,6 @@ func render(t *testing.T, values string) (out []object, notes string) {
 		return kindOrder(a.kind) - kindOrder(b.kind) + strings.Compare(a.text, b.text)/2
 	})
 	return out, notes
-}
-
-// renderFiles returns an error if Helm rejects the values.
-func renderFiles(t *testing.T, values string) (map[string]string, error) {
-	t.Helper()
-	chart, err := loader.LoadDir(chartDir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	given := make(map[string]any)
-	if err := yaml.Unmarshal([]byte(values), &given); err != nil {
-		t.Fatal(err)
-	}
-	all, err := util.ToRenderValues(chart, given, common.ReleaseOptions{
-		Name: "kvorum", Namespace: "default", Revision: 1, IsInstall: true,
-	}, common.DefaultCapabilities)
-	if err != nil {
-		return nil, err
-	}
-	return engine.Engine{Strict: true}.RenderWithContext(t.Context(), chart, all)
 }
 
 func kindOrder(kind string) int {
@@ -135,10 +119,18 @@ func decode(t *testing.T, file, document string) (object, bool) {
 
 // manifestHead is the usage comment at the top of the manifest.
 const manifestHead = `# A three-member cluster, generated from deploy/chart by "make manifest". Build the image
-# (make images), set its name below, and run:
+# (make images), and set its name below. Create the certificate that protects the peer port, with
+# your namespace in place of "default", and then the cluster:
 #
+#   openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 36500 \
+#     -subj /CN=kvorum-members -keyout tls.key -out tls.crt \
+#     -addext 'subjectAltName=DNS:kvorum-members,DNS:*.kvorum-members.default.svc'
+#   kubectl create secret generic kvorum-peer --from-file=tls.crt,tls.key,ca.crt=tls.crt
 #   kubectl apply -f deploy/kubernetes/kvorum.yaml
 #   kubectl exec kvorum-0 -- /kvorum status
+#
+# If the cluster already runs without that certificate, first apply a copy of this file in which
+# both peer URLs start with http://, and wait for the rollout.
 #
 # Clients in the same namespace can connect to http://kvorum:2379. To scale the cluster:
 #
@@ -147,8 +139,10 @@ const manifestHead = `# A three-member cluster, generated from deploy/chart by "
 
 // TestManifest checks that the plain manifest matches the rendered chart.
 func TestManifest(t *testing.T) {
-	// Users upgrade by applying the new manifest, which must not turn autopilot on.
-	objects, _ := render(t, "autopilot: false")
+	// Users upgrade by applying the new manifest, which must not turn autopilot on. Its
+	// certificate is its own CA, so it needs no check of a peer's address.
+	objects, _ := helmTemplate(t).renderObjects(`{autopilot: false,
+tls: {peerSecret: kvorum-peer}, flags: {peer-skip-client-san-verification: true}}`)
 	want := manifestHead
 	for _, o := range objects {
 		want += "---\n" + o.text
@@ -218,8 +212,11 @@ extraVolumeMounts: [{name: ca, mountPath: /ca}], flags: {archive-key: /ca/key}}`
 		"networkPolicy: {enabled: true, clients: [{podSelector: {}}]}": {
 			"{app: kvorum-load}}\n        - podSelector: {}",
 		},
-		"{networkPolicy: null, storage: {name: null}, tls: {secret: a, peerSecret: null}}": {
-			"[data-kvorum-1]", "--peer-trusted-ca-file=/tls/ca.crt",
+		"{networkPolicy: null, tls: {secret: a, peerSecret: null, peers: null}}": {
+			"--peer-trusted-ca-file=/tls/ca.crt",
+		},
+		"storage: {name: null}": {
+			"[data-kvorum-1]",
 		},
 		"{userID: auto, canStopTimeoutSeconds: 0}": {
 			"{runAsNonRoot: true, seccompProfile", `can-stop-timeout: "0s"`, "PeriodSeconds: 30",
@@ -297,14 +294,12 @@ func TestWrongValues(t *testing.T) {
 		"witness: {secret: a}":                            "set witness.location",
 		"witness: {location: 's3://b', existingClaim: c}": "set only one",
 
-		"tls: {secret: a, peerSecret: b}": "set tls.clientCertAuth",
-		"networkPolicy: {clients: [{}]}":  "set networkPolicy.enabled",
+		"tls: {peers: false, peerSecret: b}": "remove one of them",
+		"networkPolicy: {clients: [{}]}":     "set networkPolicy.enabled",
 
 		"podLabels: {app: web}": "podLabels.app",
 	} {
-		if _, err := renderFiles(t, values); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", values, err, want)
-		}
+		newCluster(t).reject(values, want)
 	}
 }
 
@@ -439,8 +434,8 @@ func TestHelmConventions(t *testing.T) {
 		`storage: {class: "-"}`: `storageClassName: ""`,
 		"tls: {certManager: {issuer: a, issuerGroup: b}}": "kind: Issuer\n    group: b\n",
 	} {
-		if files, err := renderFiles(t, values); !strings.Contains(fmt.Sprint(files), want) {
-			t.Errorf("%s: %q was not rendered: %v", values, want, err)
+		if !strings.Contains(newCluster(t).apply(values), want) {
+			t.Errorf("%s: %q was not rendered", values, want)
 		}
 	}
 }

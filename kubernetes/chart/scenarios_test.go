@@ -55,6 +55,9 @@ func checkScenario(t *testing.T, files string, groups []string) {
 	has := make(map[string][]string) // groups that have an object, by kind
 	for _, o := range objects {
 		name := groupOf(o, groups)
+		if strings.Contains(o.text, "\n  name: "+name+"-settings\n") {
+			o.kind = "settings"
+		}
 		has[o.kind] = append(has[o.kind], name)
 		switch value := o.value.(type) {
 		case *appsv1.StatefulSet:
@@ -69,7 +72,7 @@ func checkScenario(t *testing.T, files string, groups []string) {
 			}
 		}
 	}
-	each := []string{"StatefulSet", "Job", "ServiceAccount"}
+	each := []string{"StatefulSet", "Job", "ServiceAccount", "Secret", "settings"}
 	if files != strings.Fields(files)[0] {
 		each = append(each, "archive", "PodMonitor")
 	}

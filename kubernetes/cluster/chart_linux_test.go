@@ -30,6 +30,7 @@ func TestHelm(t *testing.T) {
 		try  func(p *plane, r release)
 	}{
 		{"manual", tryManual}, {"secure", trySecure}, {"scenarios", tryScenarios},
+		{"existing", tryExisting},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			own := *p
@@ -105,6 +106,37 @@ func tryManual(p *plane, r release) {
 		return err == nil && strings.Contains(out, "hello")
 	})
 	p.t.Logf("reinstalled and read after %v", time.Since(began).Round(time.Millisecond))
+}
+
+// tryExisting protects the peer port of a running cluster, and then expands its volumes.
+func tryExisting(p *plane, r release) {
+	r.install("--set", "tls.peers=false")
+	must(p.t, r.AwaitReady())
+	p.t.Setenv("KVORUM_ENDPOINTS", "http://"+r.name+":2379")
+	if err := r.set("tls.peers=true"); err == nil || !strings.Contains(err.Error(), "prepare") {
+		p.t.Fatalf("a switch to TLS in one step: %v", err)
+	}
+	for _, step := range []string{"tls.peers=prepare", "tls.peers=true"} {
+		must(p.t, r.set(step))
+		must(p.t, r.AwaitReady())
+	}
+	until(p.t, "all peer URLs use TLS", func(context.Context) bool {
+		out, err := r.kvorum("member", "list")
+		return err == nil && strings.Count(out, "https://") == 3
+	})
+
+	must(p.t, r.statefulSet.Scale(5))
+	must(p.t, r.AwaitReady())
+	const spec = "--output=jsonpath={.spec.replicas} {.spec.template.spec}"
+	before := p.mustKubectl("get", "statefulset", r.name, spec)
+	p.mustKubectl("delete", "statefulset", r.name, "--cascade=orphan")
+	must(p.t, r.set("storage.size=16Gi"))
+	if after := p.mustKubectl("get", "statefulset", r.name, spec); after != before {
+		p.t.Errorf("the expansion changed the members from\n%s\nto\n%s", before, after)
+	}
+	must(p.t, r.AwaitReady())
+	_, err := r.kvorum("put", "greeting", "hello")
+	must(p.t, err)
 }
 
 // trySecure scales and upgrades a cluster with TLS and authentication enabled.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -24,11 +25,23 @@ func TestMembers(t *testing.T) {
 	if p == nil {
 		return
 	}
+	p.createPeerSecret()
 	began := time.Now()
 	p.mustKubectl("apply", "-f", "deploy/kubernetes/kvorum.yaml")
 	defer p.logs()
 	rollout.Run(t, statefulSet{p, "kvorum"}, "kvorum", began, client.Config{})
 	p.checkPermissions("kvorum-0", "kvorum")
+}
+
+// createPeerSecret runs the commands at the top of the manifest that create its certificate.
+func (p *plane) createPeerSecret() {
+	manifest, err := os.ReadFile("../../deploy/kubernetes/kvorum.yaml")
+	must(p.t, err)
+	commands := regexp.MustCompile(`(?s)openssl req.*ca.crt=tls.crt`).Find(manifest)
+	script := fmt.Sprintf("cd %s; PATH=%s:$PATH\n%s", p.t.TempDir(), *programs,
+		strings.ReplaceAll(string(commands), "\n#", "\n"))
+	_, err = p.command("/bin/sh", []string{"-ec", script})
+	must(p.t, err)
 }
 
 // statefulSet is a rollout.Set managed by the real controller.
@@ -110,6 +123,7 @@ func TestMissingRole(t *testing.T) {
 	if p == nil {
 		return
 	}
+	p.createPeerSecret()
 	p.mustKubectl("apply", "-f", "deploy/kubernetes/kvorum.yaml")
 	defer p.logs()
 	must(t, statefulSet{p, "kvorum"}.AwaitReady())

@@ -3,35 +3,6 @@
 {{- define "kvorum.members" -}}{{ include "kvorum.name" . }}-members{{- end }}
 {{- define "kvorum.volume" -}}{{ get .Values.storage "name" | default "data" }}{{- end }}
 {{- define "kvorum.account" -}}{{ .Values.serviceAccount.name | default (include "kvorum.name" .) }}{{- end }}
-{{- /* The desired number of members: the replicas value, unless kubectl scale has overridden it. */ -}}
-{{- define "kvorum.replicas" -}}
-{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "kvorum.name" .) }}
-{{- $before := dig "metadata" "annotations" "helm-replicas" "" $set }}
-{{- if eq $before (int .Values.replicas | toString) }}{{ $set.spec.replicas }}{{ else }}{{ int .Values.replicas }}{{ end }}
-{{- end }}
-{{- /* Whether the members run with autopilot: "true", "false" or "if-new". Without a live StatefulSet,
-as under helm template, only the members can tell whether their cluster is new. */ -}}
-{{- define "kvorum.autopilot" -}}
-{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "kvorum.name" .) }}
-{{- $live := toJson (dig "spec" "template" "spec" "containers" (list) $set) }}
-{{- if kindIs "bool" .Values.autopilot }}{{ .Values.autopilot }}
-{{- else if and $set (not (contains "KVORUM_AUTOPILOT_IF_NEW" $live)) }}{{ contains "\"--autopilot\"" $live }}
-{{- else }}if-new
-{{- end }}
-{{- end }}
-{{- /* "true" if the members run with --kubernetes-shares. Under helm template, every lookup is empty,
-even that of a list, so the cluster may be an existing one. So is one whose volumes were retained. */ -}}
-{{- define "kvorum.shares" -}}
-{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "kvorum.name" .) }}
-{{- if kindIs "bool" .Values.kubernetesShares }}{{ .Values.kubernetesShares }}
-{{- else if $set }}{{ contains "KVORUM_KUBERNETES_SHARES" (toJson (dig "spec" "template" "spec" "containers" (list) $set)) }}
-{{- else }}
-{{- $claim := printf "%s-%s-0" (include "kvorum.volume" .) (include "kvorum.name" .) }}
-{{- if not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace $claim) }}
-{{- not (empty (lookup "apps/v1" "StatefulSet" .Release.Namespace "")) }}
-{{- end }}
-{{- end }}
-{{- end }}
 {{- /* The volume retention policy on scale-down. A cluster scaled to 0 is paused and keeps its volumes. */ -}}
 {{- define "kvorum.whenScaled" -}}
 {{- if eq (include "kvorum.replicas" .) "0" }}Retain{{ else }}{{ .Values.storage.whenScaled }}{{ end }}
@@ -72,8 +43,6 @@ even that of a list, so the cluster may be an existing one. So is one whose volu
 {{- fail "serviceAccount.annotations has no effect with serviceAccount.name: annotate the existing account instead" }}
 {{- else if and .Values.tls.clientSecret (not (include "kvorum.secret" .)) }}
 {{- fail "tls.clientSecret requires TLS: set tls.secret or tls.certManager.issuer" }}
-{{- else if and (get .Values.tls "peerSecret") (not .Values.tls.clientCertAuth) }}
-{{- fail "tls.peerSecret requires mutual TLS for clients: set tls.clientCertAuth" }}
 {{- else if and (dig "clients" "" $policy) (not (dig "enabled" false $policy)) }}
 {{- fail "networkPolicy.clients has no effect without the policy: set networkPolicy.enabled" }}
 {{- else if and (get .Values "voters") (eq .Values.storage.whenScaled "Delete") }}

@@ -8,7 +8,11 @@
 {{- $witness := include "kvorum.witness" . }}
 {{- /* With --reuse-values, the values that an earlier chart did not have are missing. */}}
 {{- $voters := get .Values "voters" | int }}
-{{- $peerSecret := get .Values.tls "peerSecret" }}
+{{- include "kvorum.checkPeers" . }}
+{{- $peers := include "kvorum.peers" . }}
+{{- $peerScheme := eq $peers "true" | ternary "https" "http" }}
+{{- $generated := include "kvorum.generated" . }}
+{{- $peerSecret := or (get .Values.tls "peerSecret") $generated }}
 {{- $peerTLS := empty $peerSecret | ternary "/tls" "/peer-tls" }}
 {{- $canStop := hasKey .Values "canStopTimeoutSeconds" | ternary (get .Values "canStopTimeoutSeconds") 60 | int }}
 ---
@@ -106,8 +110,8 @@ spec:
             - --data-dir=/data
             - --listen-client-urls={{ $scheme }}://0.0.0.0:2379
             - --advertise-client-urls={{ $scheme }}://{{ $host }}:2379
-            - --listen-peer-urls={{ $scheme }}://0.0.0.0:2380
-            - --initial-advertise-peer-urls={{ $scheme }}://{{ $host }}:2380
+            - --listen-peer-urls={{ $peerScheme }}://0.0.0.0:2380
+            - --initial-advertise-peer-urls={{ $peerScheme }}://{{ $host }}:2380
             - --listen-metrics-urls=http://0.0.0.0:2381
             - --initial-cluster-token={{ $name }}
             # Members beyond this number join the existing cluster.
@@ -127,10 +131,16 @@ spec:
             - --trusted-ca-file=/tls/ca.crt
             - --client-cert-auth
             {{- end }}
+            {{- end }}
+            {{- if ne $peers "false" }}
             - --peer-cert-file={{ $peerTLS }}/tls.crt
             - --peer-key-file={{ $peerTLS }}/tls.key
             - --peer-trusted-ca-file={{ $peerTLS }}/ca.crt
             - --peer-client-cert-auth
+            {{- if $generated }}
+            # This CA has signed nothing else, so a peer's address needs no reverse DNS lookup.
+            - --peer-skip-client-san-verification
+            {{- end }}
             {{- if not (or (hasKey .Values.flags "peer-cert-allowed-cn") (hasKey .Values.flags "peer-cert-allowed-hostname")) }}
             # The CA may also sign client certificates. Only the members' certificate has this name.
             - --peer-cert-allowed-hostname={{ $host }}
@@ -174,7 +184,7 @@ spec:
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-      {{- if or $secret .Values.archive.credentialsFileSecret .Values.witness.existingClaim .Values.extraVolumes }}
+      {{- if or $secret $peerSecret .Values.archive.credentialsFileSecret .Values.witness.existingClaim .Values.extraVolumes }}
       volumes:
         {{- if $secret }}
         - {name: tls, secret: {secretName: {{ $secret }}, defaultMode: 0440}}
