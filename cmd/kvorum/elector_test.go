@@ -11,7 +11,7 @@ import (
 func TestElectorUsageErrors(t *testing.T) {
 	for line, want := range map[string]string{
 		"":                                      "--election must not be empty",
-		"--election e --id=":                    "--id must not be empty",
+		"--election e --id=":                    "--id is empty",
 		"--election e --ttl 1500ms":             "whole seconds",
 		"--election e --http 4040":              "host:port",
 		"--election e --health-interval 0s":     "expected a positive duration",

@@ -22,17 +22,17 @@ func TestQuotaCommands(t *testing.T) {
 			t.Fatalf("no warning in:\n%s", s.log)
 		}
 	}
-	expectOutput(t, s, "quota set --prefix= --max-bytes 1KiB -o json", 0,
+	expectOutput(t, s, "quota set --yes --prefix= --max-bytes 1KiB -o json", 0,
 		`^{"id":2,"prefix":"","keys":1,"max_keys":0,"bytes":5,"max_bytes":1024}`)
 	expectOutput(t, s, "quota list", 0,
 		`\n"" +1 +- +5 B +1.0 KiB +ok +2 +0\n/a/ +1 +1 +5 B +- +full +1 +1\n$`)
-	expectOutput(t, s, "quota update --prefix= --max-keys 7", 0, `"" +1 +7 +5 B +1.0 KiB`)
-	expectOutput(t, s, "quota update --prefix= --max-bytes 0", 0, `"" +1 +7 +5 B +- `)
-	expectOutput(t, s, "quota update --prefix= --max-keys 0", exitUsage, `quota delete`)
-	expectOutput(t, s, "quota update --prefix=", exitUsage, `--max-keys`)
+	expectOutput(t, s, "quota update --yes --prefix= --max-keys 7", 0, `"" +1 +7 +5 B +1.0 KiB`)
+	expectOutput(t, s, "quota update --yes --prefix= --max-bytes 0", 0, `"" +1 +7 +5 B +- `)
+	expectOutput(t, s, "quota update --yes --prefix= --max-keys 0", exitUsage, `quota delete`)
+	expectOutput(t, s, "quota update --yes --prefix=", exitUsage, `--max-keys`)
 	expectOutput(t, s, "quota update --prefix /b/ --max-keys 7", exitFailure, `found no quota`)
-	expectOutput(t, s, "quota delete --prefix=", 0, `OK`)
-	expectOutput(t, s, "quota delete --prefix=", exitFailure, `has no quota`)
+	expectOutput(t, s, "quota delete --yes --prefix=", 0, `OK`)
+	expectOutput(t, s, "quota delete --yes --prefix=", exitFailure, `has no quota`)
 	for _, flags := range []string{
 		"--max-keys 1", "--prefix a", "--prefix a --max-keys -1", "--prefix a --max-bytes lots",
 	} {

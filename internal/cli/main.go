@@ -7,6 +7,8 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/spf13/cobra"
+
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/node/config"
@@ -54,6 +56,9 @@ func Run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 	out, errOut = terminal.Escaping(out), terminal.Escaping(errOut)
 	root := NewRootCommand()
 	root.SetArgs(args)
+	root.PersistentPreRunE = func(cmd *cobra.Command, positional []string) error {
+		return checkInput(cmd, args, positional)
+	}
 	root.SetIn(in)
 	root.SetOut(out)
 	root.SetErr(errOut)

@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/kvorum/kvorum/internal/cli/leasecmd/elector"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -72,7 +73,7 @@ func run(args []string) error {
 		}
 		return usage.Errorf("%w (--help lists the flags)", err)
 	}
-	if err := f.Check(); err != nil {
+	if err := cmp.Or(f.Check(), flagcheck.Each(set, args, flagcheck.NotEmpty)); err != nil {
 		return err
 	}
 	where, err := f.newBackend()

@@ -257,6 +257,9 @@ A user without a password can authenticate only with a TLS client certificate wh
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		name, given, found := strings.Cut(args[0], ":")
 		switch {
+		case none && password != "":
+			return usage.Errorf("--no-password cannot be combined with --new-user-password: " +
+				"specify only one of them")
 		case !found || none || password != "":
 		case name == "" || given == "":
 			return usage.Errorf("invalid user %q: expected NAME or NAME:PASSWORD", args[0])
@@ -338,10 +341,11 @@ func NewRoleCommand() *cobra.Command {
 					&pb.AuthRoleListRequest{})
 				return quotedLines(resp.GetRoles()), append([]string{}, resp.GetRoles()...), err
 			}),
-		newPermissionCommand("grant-permission ROLE read|write|readwrite KEY",
+		confirmAllKeys(newPermissionCommand("grant-permission ROLE read|write|readwrite KEY",
 			"Grant a role permission to read or write keys",
 			`Grant a role permission to read a key, write it, or both (readwrite). With --prefix, the
-permission covers all keys that start with KEY.`,
+permission covers all keys that start with KEY. An empty KEY then selects all keys, which requires
+a confirmation on a terminal, or --yes.`,
 			"  kvorum role grant-permission readers read users/ --prefix\n"+
 				"  kvorum role grant-permission editors readwrite users/ --prefix",
 			[]string{"ROLE", "read|write|readwrite", "KEY"},
@@ -364,7 +368,7 @@ permission covers all keys that start with KEY.`,
 					more = cmdutil.PrefixHint(key)
 				}
 				return okResult(err, "Permission granted to role %s%s", args[0], more)
-			}),
+			})),
 		newPermissionCommand("revoke-permission ROLE KEY", "Revoke a permission from a role",
 			`Revoke a role's permission for a key or key range. The range must be exactly the one that was
 granted.`,
@@ -377,6 +381,23 @@ granted.`,
 				return okResult(err, "Permission revoked from role %s", args[0])
 			}),
 	)
+}
+
+// confirmAllKeys makes grant-permission require a confirmation for an empty key. It prompts before
+// it connects, as promptBeforeConnect does.
+func confirmAllKeys(cmd *cobra.Command) *cobra.Command {
+	yes := cmd.Flags().Bool("yes", false,
+		"grant all keys without a confirmation prompt; required without a terminal")
+	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+		isSet := func(name string) bool { return cmd.Flag(name).Value.String() == "true" }
+		isEmpty := args[2] == "" || (args[2] == `""` && isSet("quoted"))
+		if !isEmpty || (!isSet("prefix") && !isSet("from-key")) {
+			return nil
+		}
+		return cmdutil.Confirm(cmd, *yes,
+			"The key is empty, so this grants the role "+args[0]+" access to all keys.")
+	}
+	return cmd
 }
 
 // newPermissionCommand returns a command that grants or revokes a permission. Its last argument is

@@ -70,6 +70,9 @@ func (c *putCommand) run(cmd *cobra.Command, args []string) error {
 	if key == "" {
 		return usage.Errorf("the key is empty: specify a key")
 	}
+	if c.ifMod < -1 {
+		return usage.Errorf("invalid --if-mod %d: expected a revision, 0 or -1", c.ifMod)
+	}
 	var lease int64
 	if c.lease != "" {
 		if lease, err = kvtext.ParseLease(c.lease); err != nil {

@@ -48,10 +48,11 @@ REJECTED counts the rejected writes since the member started.`,
 	return cmd
 }
 
-// prefixFlag is the required --prefix flag. Its value may be empty.
+// prefixFlag is the required --prefix flag. An empty value requires a confirmation.
 type prefixFlag struct {
 	keys   kvtext.Range
 	prefix string
+	yes    bool
 }
 
 func (f *prefixFlag) add(cmd *cobra.Command) {
@@ -59,6 +60,8 @@ func (f *prefixFlag) add(cmd *cobra.Command) {
 		"key prefix of the quota (required; '' covers all keys)")
 	cmd.Flags().BoolVar(&f.keys.Quoted, "quoted", false,
 		"accept --prefix as a quoted Go string, the form in which binary prefixes are printed")
+	cmd.Flags().BoolVar(&f.yes, "yes", false,
+		"accept an empty --prefix without a confirmation prompt; required without a terminal")
 }
 
 func (f *prefixFlag) read(cmd *cobra.Command) ([]byte, error) {
@@ -66,6 +69,10 @@ func (f *prefixFlag) read(cmd *cobra.Command) ([]byte, error) {
 		return nil, usage.Errorf("--prefix is required: specify a key prefix, such as --prefix /a/")
 	}
 	prefix, err := f.keys.Read(f.prefix)
+	if err == nil && prefix == "" {
+		err = cmdutil.Confirm(cmd, f.yes,
+			"The prefix is empty, so this changes the quota of all keys.")
+	}
 	return []byte(prefix), err
 }
 

@@ -117,9 +117,8 @@ type statusOutcome struct {
 }
 
 func (c *statusCommand) run(cmd *cobra.Command, _ []string) error {
-	if cmd.Flags().Changed("bundle") && (c.bundle == "" || c.wait || c.canStop != "") {
-		return usage.Errorf("--bundle requires a file name, and cannot be combined with " +
-			"--can-stop or --wait")
+	if c.bundle != "" && (c.wait || c.canStop != "") {
+		return usage.Errorf("--bundle cannot be combined with --can-stop or --wait")
 	}
 	checker, err := NewChecker(&c.connect)
 	if err != nil {

@@ -119,7 +119,7 @@ func (f *Flags) ClientOf(endpoints []string) (*client.Client, error) {
 // Config returns the client configuration for the given endpoints, including TLS settings and
 // credentials.
 func (f *Flags) Config(endpoints []string) (client.Config, error) {
-	if err := f.checkUnambiguous(); err != nil {
+	if err := cmp.Or(f.checkEndpointsEnv(), f.checkUnambiguous()); err != nil {
 		return client.Config{}, err
 	}
 	tlsConfig, err := f.tls(endpoints)
@@ -133,6 +133,24 @@ func (f *Flags) Config(endpoints []string) (client.Config, error) {
 	}
 	cfg.User, cfg.Password, err = f.user.Credentials()
 	return cfg, err
+}
+
+// checkEndpointsEnv rejects a variable that would select the endpoints if it were not empty. The
+// next source is usually another cluster.
+func (f *Flags) checkEndpointsEnv() error {
+	if f.cmd == nil || f.Endpoints != "" { // without Add, the caller has its own endpoints
+		return nil
+	}
+	for _, name := range []string{EndpointsEnv, EtcdctlEnv} {
+		text, isSet := os.LookupEnv(name)
+		switch {
+		case text != "":
+			return nil
+		case isSet:
+			return usage.Errorf("%s is empty: set it to the members' addresses, or unset it", name)
+		}
+	}
+	return nil
 }
 
 // durationFromEnv sets d from the first of the named environment variables that is not empty.

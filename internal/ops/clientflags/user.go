@@ -48,6 +48,9 @@ func (f *User) Credentials() (user, password string, err error) {
 		return user, password, nil
 	}
 	if name, given, found := strings.Cut(user, ":"); found {
+		if name == "" { // the client would send anonymous requests
+			return "", "", usage.Errorf("the user name is empty: pass --user NAME:PASSWORD")
+		}
 		return name, given, nil
 	}
 	if f.prompted == "" {

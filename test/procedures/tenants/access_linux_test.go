@@ -55,6 +55,7 @@ func (r root) kvorum(line string) (string, error) {
 		name, _, _ := strings.Cut(flag, "=")
 		return strings.Contains(line, name+"=")
 	})
+	args = slices.DeleteFunc(args, func(arg string) bool { return arg == "--user=" }) // no user
 	out, err := r.Run(slices.Concat([]string{harness.Program(r.T, "kvorum")}, args, flags)...)
 	return out.Stdout + out.Stderr, err
 }
