@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
@@ -22,6 +23,7 @@ type txnCommand struct {
 	output  terminal.OutputFlag
 	file    string
 	asJSON  bool
+	yes     bool
 }
 
 // NewTxnCommand returns "kvorum txn".
@@ -39,14 +41,15 @@ func NewTxnCommand() *cobra.Command {
     value "a\x00b" != "plain"      # words are bare, or quoted like Go strings
     version config/ > 0 --prefix   # must be true for every key in the range
   then
-    put key "value"   # --prev-kv
+    put key "value"   # --lease ID --prev-kv
     get key           # --prefix --from-key --range-end K --limit N --rev N --keys-only --count-only
     del key           # --prefix --from-key --range-end K --prev-kv
   else
     get key
 
 The targets are value, version, create, mod and lease. The operators are =, !=, < and >. A word
-that starts with # begins a comment.
+that starts with # begins a comment. A word in single quotes has no escape sequences. A del of all
+keys requires a confirmation on a terminal, or --yes.
 
 etcdctl's format is also accepted: three blocks separated by empty lines, with comparisons such as
 mod("key") = "7". With --json, the input is an etcd TxnRequest in JSON, with keys and values in
@@ -64,6 +67,8 @@ operation. The exit status is 0 for both branches.`,
 	cmd.Flags().StringVarP(&c.file, "file", "f", "-",
 		`file to read the transaction from ("-": standard input)`)
 	cmd.Flags().BoolVar(&c.asJSON, "json", false, "parse the input as an etcd TxnRequest in JSON")
+	cmd.Flags().BoolVar(&c.yes, "yes", false,
+		"delete all keys without a confirmation prompt; required without a terminal")
 	return cmd
 }
 
@@ -75,6 +80,11 @@ func (c *txnCommand) run(cmd *cobra.Command, _ []string) error {
 	req, err := c.parse(text)
 	if err != nil {
 		return usage.Errorf("txn: %w", err)
+	}
+	if !c.asJSON && kvtext.DeletesAllKeys(req) { // in etcd's JSON, an empty key selects nothing
+		if err := cmdutil.Confirm(cmd, c.yes, kvtext.DeleteAllWarning); err != nil {
+			return err
+		}
 	}
 	conn, ctx, done, err := c.connect.Open(cmd.Context())
 	if err != nil {

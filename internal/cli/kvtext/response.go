@@ -23,6 +23,8 @@ type keyValue struct {
 	ModRevision    int64   `json:"mod_revision"`
 	Version        int64   `json:"version"`
 	Lease          int64   `json:"lease,omitempty"`
+	// LeaseID is Lease as the commands accept it. JavaScript and jq 1.6 round the number.
+	LeaseID string `json:"lease_id,omitempty"`
 }
 
 func keyValueOf(kv *mvccpb.KeyValue, withValue bool) *keyValue {
@@ -32,6 +34,9 @@ func keyValueOf(kv *mvccpb.KeyValue, withValue bool) *keyValue {
 	out := &keyValue{
 		CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision, Version: kv.Version,
 		Lease: kv.Lease,
+	}
+	if kv.Lease != 0 {
+		out.LeaseID = LeaseID(kv.Lease)
 	}
 	out.Key, out.KeyBase64 = terminal.JSONBytes(kv.Key)
 	if withValue {

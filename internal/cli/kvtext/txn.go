@@ -1,12 +1,16 @@
 package kvtext
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 )
 
 // The sections of a transaction, in order.
@@ -19,13 +23,9 @@ const (
 
 var partNames = map[string]int{"if": partIf, "then": partThen, "else": partElse}
 
-const (
-	// MaxTxnItems limits the comparisons and operations of a transaction, which take many times the
-	// memory of their text. A member accepts 128 in each section by default.
-	MaxTxnItems = 1 << 20
-	// maxLineWords is several times the length of an operation with all its flags.
-	maxLineWords = 100
-)
+// MaxTxnItems limits the comparisons and operations of a transaction, which take many times the
+// memory of their text. A member accepts 128 in each section by default.
+const MaxTxnItems = 1 << 20
 
 // ErrTxnTooLong is returned for a transaction that exceeds MaxTxnItems.
 var ErrTxnTooLong = fmt.Errorf("more than %d comparisons and operations: split the transaction",
@@ -51,6 +51,19 @@ func ParseTxn(text string) (*pb.TxnRequest, error) {
 	return req, nil
 }
 
+// DeleteAllWarning describes a transaction for which DeletesAllKeys is true.
+const DeleteAllWarning = "The transaction has a del with an empty key, which deletes all keys."
+
+// DeletesAllKeys reports whether a branch of a transaction from ParseTxn deletes every key.
+func DeletesAllKeys(req *pb.TxnRequest) bool {
+	deletesAll := func(op *pb.RequestOp) bool {
+		del := op.GetRequestDeleteRange()
+		return string(del.GetKey()) == "\x00" && string(del.GetRangeEnd()) == "\x00"
+	}
+	return slices.ContainsFunc(req.Success, deletesAll) ||
+		slices.ContainsFunc(req.Failure, deletesAll)
+}
+
 // txnParser assigns each line to one of the three sections. If the first line is "if", "then" or
 // "else", these keywords separate the sections; otherwise empty lines do.
 type txnParser struct {
@@ -60,12 +73,12 @@ type txnParser struct {
 }
 
 func (p *txnParser) addLine(line string) error {
-	words, err := SplitWords(line)
+	words, comment, err := splitLine(line)
 	if err != nil {
 		return err
 	}
 	if len(words) == 0 {
-		if strings.TrimSpace(line) == "" && !p.byName && p.part < partElse {
+		if strings.TrimSpace(line) == "" && !p.byName && p.part < partCount {
 			p.part++
 		}
 		return nil
@@ -73,12 +86,18 @@ func (p *txnParser) addLine(line string) error {
 	switch named, isName := partNames[words[0]]; {
 	case !isName:
 		p.started = true
-		return p.addItem(words)
+		err := p.addItem(words)
+		if err != nil && comment != "" {
+			return fmt.Errorf("%w; %.80q is a comment unless you quote it", err, comment)
+		}
+		return err
 	case len(words) > 1:
 		return fmt.Errorf("%q: this keyword must be on a line by itself", words[0])
 	case p.started && !p.byName:
 		return fmt.Errorf(`%q: start the transaction with the line "if", or replace this keyword `+
 			"with an empty line", words[0])
+	case named == partIf && p.part != partIf && len(p.req.Compare) > 0:
+		return errors.New(`a second "if" follows the operations: run one transaction at a time`)
 	default:
 		p.byName, p.started, p.part = true, true, named
 		return nil
@@ -89,6 +108,10 @@ func (p *txnParser) addLine(line string) error {
 func (p *txnParser) addItem(words []string) error {
 	if len(p.req.Compare)+len(p.req.Success)+len(p.req.Failure) == MaxTxnItems {
 		return ErrTxnTooLong
+	}
+	if p.part == partCount { // etcdctl stops reading here
+		return errors.New("the transaction has ended at the third empty line: remove the empty " +
+			"lines within a block, or run one transaction at a time")
 	}
 	if p.part == partIf {
 		compare, err := parseCompare(words)
@@ -104,70 +127,28 @@ func (p *txnParser) addItem(words []string) error {
 	return err
 }
 
-// SplitWords splits a line at whitespace and unquotes quoted words. A # at the start of a word
-// begins a comment. The first two words may be written as target(key), as in etcdctl.
-func SplitWords(line string) ([]string, error) {
-	var words []string
-	call := false // the first word was followed by an opening parenthesis
-	for rest := line; ; {
-		rest = strings.TrimLeft(rest, " \t\r")
-		if rest == "" || rest[0] == '#' {
-			return words, nil
-		}
-		if len(words) == maxLineWords {
-			return nil, fmt.Errorf("more than %d words: quote a value that contains spaces",
-				maxLineWords)
-		}
-		ends := " \t\r"
-		switch {
-		case len(words) == 0:
-			ends += "("
-		case len(words) == 1 && call:
-			ends += ")"
-		}
-		word, remainder, err := firstWord(rest, ends)
-		if err != nil {
-			return nil, err
-		}
-		words, rest = append(words, word), remainder
-		if len(words) == 1 && strings.HasPrefix(rest, "(") {
-			call, rest = true, rest[1:]
-		} else if len(words) == 2 && call {
-			rest = strings.TrimPrefix(rest, ")")
-		}
-	}
-}
-
-// firstWord splits the first word off text. The word is either quoted, or extends to the first of
-// the characters in ends.
-func firstWord(text, ends string) (word, remainder string, err error) {
-	if text[0] != '"' {
-		end := strings.IndexAny(text, ends)
-		if end < 0 {
-			end = len(text)
-		}
-		return text[:end], text[end:], nil
-	}
-	quoted, err := strconv.QuotedPrefix(text)
-	if err != nil {
-		quoted = text
-	}
-	word, err = unquote(quoted)
-	return word, text[len(quoted):], err
-}
-
 var compareResults = map[string]pb.Compare_CompareResult{
 	"=": pb.Compare_EQUAL, "!=": pb.Compare_NOT_EQUAL, "<": pb.Compare_LESS,
 	">": pb.Compare_GREATER,
 }
 
+func isOperator(word string) bool {
+	_, ok := compareResults[word]
+	return ok
+}
+
 // parseCompare parses "target key operator operand", with optional range flags.
 func parseCompare(words []string) (*pb.Compare, error) {
 	var keys Range
+	var fixed []string // not parsed as flags, because a key or an operand may start with a dash
+	if len(words) >= 4 && isOperator(words[2]) && words[3] != "--" {
+		fixed, words = words[:4], words[4:]
+	}
 	words, err := parseLineFlags(words, keys.addRange)
 	if err != nil {
 		return nil, err
 	}
+	words = slices.Concat(fixed, words)
 	if len(words) != 4 {
 		return nil,
 			fmt.Errorf("a comparison requires a target, a key, an operator and an operand, such "+
@@ -194,8 +175,8 @@ func setOperand(compare *pb.Compare, target, operand string) error {
 		return nil
 	}
 	n, err := strconv.ParseInt(operand, 10, 64)
-	if target == "lease" && err != nil {
-		n, err = strconv.ParseInt(operand, 16, 64)
+	if hasNoLease := err == nil && n == 0; target == "lease" && !hasNoLease {
+		n, err = ParseLease(operand)
 	}
 	switch target {
 	case "version", "ver":
@@ -233,8 +214,10 @@ func parseOp(words []string) (*pb.RequestOp, error) {
 
 func parsePut(words []string) (*pb.RequestOp, error) {
 	req := &pb.PutRequest{}
+	lease := "0" // none, as in etcdctl
 	words, err := parseLineFlags(words, func(flags *pflag.FlagSet) {
 		flags.BoolVar(&req.PrevKv, "prev-kv", false, "")
+		flags.StringVar(&lease, "lease", lease, "")
 	})
 	if err != nil {
 		return nil, err
@@ -243,7 +226,10 @@ func parsePut(words []string) (*pb.RequestOp, error) {
 		return nil, fmt.Errorf("put requires a key and a value, got %.80q", words)
 	}
 	req.Key, req.Value = []byte(words[0]), []byte(words[1])
-	return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: req}}, nil
+	if lease != "0" {
+		req.Lease, err = ParseLease(lease)
+	}
+	return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: req}}, err
 }
 
 func parseGet(words []string) (*pb.RequestOp, error) {
@@ -292,5 +278,8 @@ func parseLineFlags(words []string, add func(*pflag.FlagSet)) ([]string, error) 
 	if err := flags.Parse(words); err != nil {
 		return nil, fmt.Errorf("%.200v", err) // the message quotes a word of any length
 	}
-	return flags.Args(), nil
+	if flags.NFlag() == 0 { // saves the second pass in a long transaction
+		return flags.Args(), nil
+	}
+	return flags.Args(), flagcheck.Each(flags, words, flagcheck.NotEmpty)
 }

@@ -34,7 +34,7 @@ func TestTxnText(t *testing.T) {
 // TestTxnTextEmptyBlocks covers etcdctl's form of a transaction without comparisons. Its empty
 // first block cannot be expressed in a datadriven file.
 func TestTxnTextEmptyBlocks(t *testing.T) {
-	req, err := ParseTxn("\nput k v\n\n\nget k\n")
+	req, err := ParseTxn("\nput k v\n\nget k\n\n\n")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ func NewLeaseCommand() *cobra.Command {
 		Short: "Grant, renew and revoke leases",
 		Long: `Manage leases. A key that is attached to a lease (kvorum put --lease) is deleted when the lease is
 revoked or expires. A lease expires when its TTL elapses without a keep-alive. Lease IDs are
-hexadecimal.`,
+hexadecimal. In the JSON form of a key, the ID is in the field lease_id.`,
 		Example: `  kvorum lease grant 60
   kvorum lease list`,
 		Args: suggest.Commands,
@@ -188,7 +188,8 @@ func (c *leaseTTLCommand) run(cmd *cobra.Command, args []string) error {
 	}
 	if resp.TTL < 0 {
 		return fmt.Errorf("lease ttl %s: lease not found: it expired, was revoked or was never "+
-			"granted (\"kvorum lease list\" shows the active leases)", args[0])
+			"granted (\"kvorum lease list\" shows the active leases)%s", args[0],
+			kvtext.RoundingHint(args[0]))
 	}
 	return c.print(cmd.OutOrStdout(), resp)
 }

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/kvorum/kvorum/internal/api/raftadmin"
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/cli/toolcmd/raftadminclient"
@@ -29,6 +30,7 @@ type raftadminCommand struct {
 	leader        bool
 	healthService string
 	txn, force    bool
+	yes           bool
 }
 
 // NewRaftadminCommand returns "kvorum raftadmin".
@@ -70,6 +72,8 @@ docs/reference/raftadmin.md for details.`,
 		`parse the data of apply_log as a transaction in the syntax of "kvorum txn" instead of as raw bytes`)
 	cmd.Flags().BoolVar(&c.force, "force", false,
 		"remove or demote a voter even if the cluster would lose its quorum")
+	cmd.Flags().BoolVar(&c.yes, "yes", false,
+		"let --txn delete all keys without a confirmation prompt; required without a terminal")
 	c.output.Add(cmd)
 	c.connect.AddSecurity(cmd)
 	return cmd
@@ -124,7 +128,7 @@ func (c *raftadminCommand) run(cmd *cobra.Command, args []string) error {
 		if method.Name() != "ApplyLog" || len(args) < 3 {
 			return usage.Errorf("--txn requires the command apply_log and its data argument")
 		}
-		if args[2], err = txnBytes(args[2]); err != nil {
+		if args[2], err = c.txnBytes(cmd, args[2]); err != nil {
 			return err
 		}
 	}
@@ -155,10 +159,15 @@ func (c *raftadminCommand) run(cmd *cobra.Command, args []string) error {
 }
 
 // txnBytes parses a transaction in the syntax of kvorum txn and returns its protobuf encoding.
-func txnBytes(text string) (string, error) {
+func (c *raftadminCommand) txnBytes(cmd *cobra.Command, text string) (string, error) {
 	txn, err := kvtext.ParseTxn(text)
 	if err != nil {
 		return "", usage.Errorf("apply_log: %w (see kvorum txn --help for the syntax)", err)
+	}
+	if kvtext.DeletesAllKeys(txn) {
+		if err := cmdutil.Confirm(cmd, c.yes, kvtext.DeleteAllWarning); err != nil {
+			return "", err
+		}
 	}
 	b, err := proto.Marshal(txn)
 	return string(b), err

@@ -1,6 +1,7 @@
 package memberops
 
 import (
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -78,9 +79,14 @@ func Name(name string) string {
 	return name
 }
 
-// ParseID parses a member ID as "kvorum member list" prints it.
+// ParseID parses a member ID as "kvorum member list" prints it. A number that overflows as
+// hexadecimal is parsed as decimal, the form used in etcd's JSON.
 func ParseID(text string) (uint64, error) {
-	return strconv.ParseUint(strings.TrimPrefix(text, "0x"), 16, 64)
+	id, err := strconv.ParseUint(strings.TrimPrefix(text, "0x"), 16, 64)
+	if errors.Is(err, strconv.ErrRange) {
+		return strconv.ParseUint(text, 10, 64)
+	}
+	return id, err
 }
 
 // Find finds a member by name, by hexadecimal ID or by peer URL. A member that has not

@@ -1,0 +1,103 @@
+package cli
+
+import (
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/kvorum/kvorum/internal/util/usage"
+)
+
+func walkCommands(cmd *cobra.Command, visit func(*cobra.Command)) {
+	visit(cmd)
+	for _, sub := range cmd.Commands() {
+		walkCommands(sub, visit)
+	}
+}
+
+func TestEveryFlagRejectsAnEmptyValue(t *testing.T) {
+	var accepted []string
+	walkCommands(NewRootCommand(), func(cmd *cobra.Command) {
+		if RunsMember(append(strings.Fields(cmd.CommandPath())[1:], "")) {
+			return
+		}
+		_ = cmd.InheritedFlags() // adds them to cmd.Flags
+		cmd.Flags().VisitAll(func(flag *pflag.Flag) {
+			err := checkInput(cmd, []string{"--" + flag.Name + "="}, nil)
+			if !usage.Is(err) && !flag.Hidden {
+				accepted = append(accepted, cmd.Name()+" "+flag.Name)
+			}
+		})
+	})
+	accepted = slices.Compact(slices.Sorted(slices.Values(accepted)))
+	if want := slices.Sorted(slices.Values(emptyFlags)); !slices.Equal(accepted, want) {
+		t.Errorf("flags that accept an empty value: got %q, want %q", accepted, want)
+	}
+}
+
+// The tables omit a command's parents, so this lists every command that matches them.
+func TestOnlyListedCommandsAcceptAnEmptyArgument(t *testing.T) {
+	var accepted []string
+	walkCommands(NewRootCommand(), func(cmd *cobra.Command) {
+		if checkArguments(cmd, []string{""}) == nil && !cmd.Hidden && !cmd.Parent().Hidden {
+			accepted = append(accepted, strings.TrimPrefix(cmd.CommandPath(), "kvorum "))
+		}
+	})
+	const want = "check,del,elect,elector,elector guard,get,history,lock,migrate check,put," +
+		"role get,role grant-permission,role revoke-permission,subtree export,user get,watch"
+	accepted = slices.DeleteFunc(accepted, func(path string) bool {
+		return strings.HasPrefix(path, "keys ") || strings.HasPrefix(path, "tools ")
+	})
+	if got := strings.Join(accepted, ","); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestAccidentalInputIsAUsageError(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, c := range []struct{ line, stdin, want string }{
+		{"put k v --lease EMPTY", "", "--lease is empty"},
+		{"put k v --lease= --lease=7", "", "--lease is empty"},
+		{"put k v --if-mod=-2", "", "invalid --if-mod"},
+		{"get k --user=:secret", "", "the user name is empty"},
+		{"get k", "", "KVORUM_ENDPOINTS is empty"},
+		{"txn -f EMPTY", "", "--file is empty"},
+		{"cluster drain EMPTY", "", "argument 1 is empty"},
+		{"user add u --no-password --new-user-password=p", "", "cannot be combined"},
+		{"role grant-permission r read EMPTY --prefix", "", "pass --yes"},
+		{`role grant-permission r read "" --quoted --from-key`, "", "pass --yes"},
+		{"quota set --prefix= --max-keys=1", "", "pass --yes"},
+		{"txn", "then\ndel '' --prefix", "pass --yes"},
+		{"txn", "then\ndel a --range-end ''", "--range-end is empty"},
+		{"status --bundle -", "", `does not accept "-"`},
+		{"init - a=10.0.0.1", "", `does not accept "-"`},
+	} {
+		t.Setenv("KVORUM_ENDPOINTS", "")
+		args := strings.Fields(c.line)
+		if i := slices.Index(args, "EMPTY"); i >= 0 {
+			args[i] = ""
+		}
+		if strings.Contains(c.line, "--user") {
+			args = append(args, "--endpoints=unix://absent")
+		}
+		var errOut strings.Builder
+		status := Run(t.Context(), args, strings.NewReader(c.stdin), io.Discard, &errOut)
+		if status != usage.ExitStatus || !strings.Contains(errOut.String(), c.want) {
+			t.Errorf("%s: status %d: %s", c.line, status, errOut.String())
+		}
+	}
+}
+
+func TestChildCommandKeepsItsEmptyArguments(t *testing.T) {
+	lock := Subcommand(NewRootCommand(), "lock")
+	line := []string{"lock", "name", "--", "program", "--ttl=", ""}
+	err := errors.Join(lock.ParseFlags(line[1:]), checkInput(lock, line, lock.Flags().Args()))
+	if err != nil {
+		t.Error(err)
+	}
+}
