@@ -43,6 +43,8 @@ func TestInvalidActions(t *testing.T) {
 		{"admin/alarm-disarm", `{"member":"0"}`, 400, "expected NOSPACE or CORRUPT"},
 		{"admin/compact", `{}`, 400, "revision is required"},
 		{"admin/compact", `{"revision":99}`, 409, "future_revision"},
+		{"admin/quota-set", `{"max_keys":1}`, 400, "prefix is required"},
+		{"admin/quota-delete", `{"prefix":null}`, 400, "prefix is required"},
 		{"admin/quota-set", `{"prefix":"YQ=="}`, 400, "bad_request"},
 		{"put-with-ttl", `{"key":"YQ=="}`, 400, "invalid TTL"},
 		{"put-with-ttl", `{"ttl_seconds":60}`, 400, "key is not provided"},

@@ -18,7 +18,10 @@ type query struct {
 
 func (q *query) text(name string) string { return q.r.URL.Query().Get(name) }
 
-func (q *query) stale() bool { return q.text("stale") != "" }
+func (q *query) stale() bool { return isOn(q.text("stale")) }
+
+// isOn reports whether the value of a boolean parameter enables it.
+func isOn(value string) bool { return value != "" && value != "0" && value != "false" }
 
 func (q *query) number(name string, fallback, limit int64) int64 {
 	text := q.text(name)

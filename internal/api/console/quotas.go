@@ -12,6 +12,9 @@ type quotaPrefix struct {
 	Prefix []byte `json:"prefix"`
 }
 
+// errNoPrefix keeps a missing field from selecting the quota of all keys.
+var errNoPrefix = badRequest(`prefix is required: specify a key prefix, or "" for all keys`)
+
 // quotaLimits are the limits of a prefix. A limit of 0 means no limit.
 type quotaLimits struct {
 	quotaPrefix
@@ -38,10 +41,16 @@ func (h *handler) quotas(q *query) (any, error) {
 }
 
 func (h *handler) setQuota(ctx context.Context, req *quotaLimits) (done, error) {
+	if req.Prefix == nil {
+		return done{}, errNoPrefix
+	}
 	return doneAfter(h.member.Keys.QuotaSet(ctx,
 		&keyspb.QuotaSetRequest{Prefix: req.Prefix, MaxKeys: req.MaxKeys, MaxBytes: req.MaxBytes}))
 }
 
 func (h *handler) deleteQuota(ctx context.Context, req *quotaPrefix) (done, error) {
+	if req.Prefix == nil {
+		return done{}, errNoPrefix
+	}
 	return doneAfter(h.member.Keys.QuotaDelete(ctx, &keyspb.QuotaDeleteRequest{Prefix: req.Prefix}))
 }

@@ -103,7 +103,7 @@ func (h *handler) export(r *http.Request) (any, error) {
 	} else if format != "json" && format != "" {
 		return nil, fmt.Errorf("%w: format=%s: expected json or yaml", errBadSubtreeRequest, format)
 	}
-	found, err := h.subtrees().Export(r.Context(), q.Get("prefix"), 0, q.Get("leased") != "")
+	found, err := h.subtrees().Export(r.Context(), q.Get("prefix"), 0, isOn(q.Get("leased")))
 	if err != nil {
 		return nil, err
 	}

@@ -39,10 +39,12 @@ type condition struct {
 
 func parseCondition(h http.Header, name string) (condition, error) {
 	text := strings.TrimSpace(strings.Join(h.Values(name), ","))
-	switch text {
-	case "":
+	switch {
+	case len(h.Values(name)) == 0:
 		return condition{}, nil
-	case "*":
+	case text == "": // ignoring the header would make a write unconditional
+		return condition{}, badRequest("%s is empty: specify an ETag or *, or omit it", name)
+	case text == "*":
 		return condition{given: true, any: true}, nil
 	}
 	c := condition{given: true}

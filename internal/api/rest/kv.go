@@ -62,7 +62,8 @@ func (h *kvHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		c.fail(err)
 		return
 	}
-	if s := r.URL.Query().Get("timeout"); s != "" {
+	if q := r.URL.Query(); q.Has("timeout") {
+		s := q.Get("timeout")
 		d, err := time.ParseDuration(s)
 		if err != nil || d <= 0 || d > maxTimeout {
 			c.fail(badRequest("timeout=%s: expected a duration such as 500ms or 5s, at most %v", s,
@@ -126,13 +127,8 @@ func (c *call) parse() error {
 	if err != nil {
 		return badRequest("invalid query parameters: %v", err)
 	}
-	for name := range q {
-		switch name {
-		case "prefix", "rev", "limit", "after", "stale", "timeout", "watch":
-		default:
-			return badRequest("unknown parameter %q: expected prefix, rev, limit, after, stale, "+
-				"timeout or watch", name)
-		}
+	if err := checkParameters(c.request); err != nil {
+		return err
 	}
 	if c.prefix, err = flag(q, "prefix"); err != nil {
 		return err
@@ -160,11 +156,56 @@ func (c *call) parse() error {
 		return badRequest("key is not provided: use %s<key>, or %s?prefix for all keys", kvPath,
 			kvPath)
 	}
+	if err := c.checkDeleteAll(q); err != nil {
+		return err
+	}
 	if c.ifMatch, err = parseCondition(c.request.Header, "If-Match"); err != nil {
 		return err
 	}
 	c.ifNone, err = parseCondition(c.request.Header, "If-None-Match")
 	return err
+}
+
+// checkDeleteAll keeps a URL that was built from an unset variable from deleting all keys.
+func (c *call) checkDeleteAll(q url.Values) error {
+	confirmed, err := flag(q, "all")
+	switch deletesAll := len(c.key) == 0 && c.request.Method == http.MethodDelete; {
+	case err != nil:
+		return err
+	case deletesAll && !confirmed:
+		return badRequest("the prefix is empty, so nothing was deleted: use %s<prefix>?prefix, or "+
+			"%[1]s?prefix&all to delete all keys", kvPath)
+	case confirmed && !deletesAll:
+		return badRequest("all applies only to DELETE %s?prefix: omit it", kvPath)
+	}
+	return nil
+}
+
+// parameters lists the query parameters.
+var parameters = []string{"prefix", "all", "rev", "limit", "after", "stale", "timeout", "watch"}
+
+// emptyInReads lists the parameters that a read accepts as "name=". URL libraries encode a name
+// without a value that way, and these cannot make a response incomplete or stale.
+var emptyInReads = []string{"prefix", "watch", "after"}
+
+// checkParameters rejects unknown parameters, and empty values, which usually come from an unset
+// variable. It reads the raw query, because url.Values does not distinguish "name=" from "name".
+func checkParameters(r *http.Request) error {
+	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
+	for pair := range strings.SplitSeq(r.URL.RawQuery, "&") {
+		name, value, hasValue := strings.Cut(pair, "=")
+		name, _ = url.QueryUnescape(name) // the caller has parsed the query
+		mayBeEmpty := isRead && slices.Contains(emptyInReads, name)
+		switch {
+		case pair == "":
+		case !slices.Contains(parameters, name):
+			return badRequest("unknown parameter %q: expected one of %s", name,
+				strings.Join(parameters, ", "))
+		case hasValue && value == "" && !mayBeEmpty:
+			return badRequest("the parameter %s is empty: specify a value, or omit it", name)
+		}
+	}
+	return nil
 }
 
 func flag(q url.Values, name string) (bool, error) {
@@ -370,12 +411,17 @@ type item struct {
 	ModRevision    int64   `json:"mod_revision"`
 	Version        int64   `json:"version"`
 	Lease          int64   `json:"lease,omitempty"`
+	// LeaseID is Lease in hexadecimal, as the commands accept it. JavaScript rounds the number.
+	LeaseID string `json:"lease_id,omitempty"`
 }
 
 func itemOf(kv *mvccpb.KeyValue) item {
 	it := item{
 		CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision, Version: kv.Version,
 		Lease: kv.Lease,
+	}
+	if kv.Lease != 0 {
+		it.LeaseID = strconv.FormatUint(uint64(kv.Lease), 16)
 	}
 	it.Key, it.KeyBase64 = textOrBytes(kv.Key)
 	it.Value, it.ValueBase64 = textOrBytes(kv.Value)

@@ -89,6 +89,9 @@ func (c *call) list() error {
 // next returns the URL that continues the listing after a key, at the same revision.
 func (c *call) next(last []byte, revision int64) string {
 	q := c.request.URL.Query()
+	if c.stale {
+		q.Set("stale", "true") // Encode would turn "stale" into "stale=", which is rejected
+	}
 	q.Set("after", string(last))
 	q.Set("rev", strconv.FormatInt(revision, 10))
 	return (&url.URL{
