@@ -34,11 +34,15 @@ on 2381. HOST:PORT selects the client port; peers and metrics use the next two.
 
 Run the command again on the same DIR to add members or clients, to change a setting, or to renew
 or revoke certificates. It keeps your edits of kvorum.yaml, and replaces a CA or a private key only
-for --remove and --rotate-ca.`,
+for --remove and --rotate-ca.
+
+With --client and no members, --renew and --valid-for apply only to the named clients. Later
+renewals do not exceed that validity.`,
 		Example: `  kvorum init prod a=10.0.0.1 b=10.0.0.2 c=10.0.0.3 --archive /mnt/backup/kvorum
   kvorum init prod d=10.0.0.4
   kvorum init prod --client prometheus
   kvorum init prod --renew
+  kvorum init prod --renew --client ci --valid-for 12h
   kvorum init prod --remove prometheus
   kvorum init prod --unrevoke prometheus`,
 		Args: func(_ *cobra.Command, args []string) error {
@@ -54,10 +58,10 @@ for --remove and --rotate-ca.`,
 			if checkInstall {
 				return runCheckInstall(cmd.Context(), cmd.ErrOrStderr(), args)
 			}
-			if r.ValidFor <= 0 {
-				return usage.Errorf("invalid --valid-for %v: must be positive", r.ValidFor)
-			}
 			r.Members, r.Now = args[1:], time.Now()
+			if err := scopeRenewal(&r, cmd.Flags().Changed("valid-for")); err != nil {
+				return err
+			}
 			result, err := provision.Apply(args[0], r)
 			if err != nil {
 				return err
@@ -92,8 +96,9 @@ for --remove and --rotate-ca.`,
 	f.StringArrayVar(&r.Unrevoke, "unrevoke", nil,
 		"undo the latest --remove of this `NAME`, or the revocation of this certificate file")
 	addRotationFlags(f, &r)
-	f.BoolVar(&r.Renew, "renew", false, "reissue the certificates of all members and clients")
-	r.ValidFor = 365 * day
+	f.BoolVar(&r.Renew, "renew", false,
+		"reissue the certificates of all members and clients, or only those of --client")
+	r.ValidFor = defaultValidity
 	f.Var((*daysOrDuration)(&r.ValidFor), "valid-for",
 		"validity of new certificates, such as 90d or 12h")
 	f.BoolVar(&mergeConfig, "merge-config", false, "for install.sh")
@@ -117,6 +122,10 @@ func printInitSteps(out io.Writer, dir string, r provision.Request, result provi
 	printExpiry(out, dir, result)
 	printRevocations(out, dir, result, replacesAllMembers(r, result))
 	printWithdrawals(out, r.Unrevoke, result)
+	if r.RenewClients {
+		fmt.Fprintf(out, "Renewed only %s. To renew all certificates, omit --client.\n",
+			strings.Join(r.Clients, ", "))
+	}
 	for _, name := range r.Clients {
 		fmt.Fprintf(out, "\nGive the client %s these files: %s %s %s\n", name, path("ca.crt"),
 			path("clients/"+name+".crt"), path("clients/"+name+".key"))

@@ -83,7 +83,29 @@ func leafTemplate(commonName string, hosts []string, uses ...x509.ExtKeyUsage) *
 
 // issue writes NAME.crt and NAME.key, unless they are current and no renewal was requested.
 func (d *directory) issue(name string, ca authority, c *x509.Certificate) error {
-	r := d.request
+	return d.issueFor(d.request, name, ca, c)
+}
+
+// issueClient is like issue, and applies the settings that the request or the inventory has for
+// this client.
+func (d *directory) issueClient(client string) error {
+	r, name := d.request, clientsDir+"/"+client
+	isNamed := slices.Contains(r.Clients, client)
+	r.Renew = r.Renew || (isNamed && r.RenewClients)
+	if isNamed && r.ClientValidFor > 0 {
+		r.ValidFor = r.ClientValidFor
+		// Keeping a certificate with another validity would ignore the request.
+		if old, err := d.loadPair(name); err == nil {
+			validFor := old.Leaf.NotAfter.Sub(old.Leaf.NotBefore) - clockSkew
+			r.Renew = r.Renew || (validFor-r.ValidFor).Abs() > time.Second
+		}
+	} else if limit, ok := d.ClientValidFor[client]; ok {
+		r.ValidFor = min(r.ValidFor, limit)
+	}
+	return d.issueFor(r, name, d.clientCA, clientTemplate(client))
+}
+
+func (d *directory) issueFor(r Request, name string, ca authority, c *x509.Certificate) error {
 	if err := d.dropUnsafeKey(name, ca); err != nil {
 		return err
 	}

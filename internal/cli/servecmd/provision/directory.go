@@ -179,7 +179,7 @@ func (d *directory) update() error {
 		return err
 	}
 	for _, name := range d.Clients {
-		if err := d.issue(clientsDir+"/"+name, d.clientCA, clientTemplate(name)); err != nil {
+		if err := d.issueClient(name); err != nil {
 			return err
 		}
 	}

@@ -32,6 +32,8 @@ type Request struct {
 	Settings map[string]string
 	// Renew reissues all certificates but those of the CAs.
 	Renew bool
+	// RenewClients reissues only the certificates of Clients.
+	RenewClients bool
 	// RotateCA is empty, or a step of a CA rotation, such as StepTrust, or StepUndo.
 	RotateCA string
 	// RotateArchiveKey adds a key for new backups, and keeps the others only for reading.
@@ -41,6 +43,8 @@ type Request struct {
 	// New certificates are valid from Now for ValidFor.
 	Now      time.Time
 	ValidFor time.Duration
+	// ClientValidFor, if set, replaces ValidFor for Clients, and limits their later certificates.
+	ClientValidFor time.Duration
 }
 
 // inventory is the content of cluster.json. Fields may only be added.
@@ -52,6 +56,8 @@ type inventory struct {
 	Clients        []string          `json:"clients"`
 	SANs           []string          `json:"sans,omitempty"`
 	Settings       map[string]string `json:"settings"`
+	// ClientValidFor has the latest Request.ClientValidFor of each client that had one.
+	ClientValidFor map[string]time.Duration `json:"client_valid_for_ns,omitempty"`
 	// Created lists the files that the cluster depends on, and that must not be generated again.
 	Created []string `json:"created"`
 	// Rotation is zero before the first CA rotation.
@@ -157,6 +163,9 @@ func (v *inventory) apply(r Request) (obsolete []string, err error) {
 			v.Members, obsolete = slices.Delete(v.Members, member, member+1), append(obsolete, name)
 		case client >= 0:
 			v.Clients = slices.Delete(v.Clients, client, client+1)
+			if !slices.Contains(r.Clients, name) { // a replaced certificate keeps its limit
+				delete(v.ClientValidFor, name)
+			}
 			obsolete = append(obsolete, clientsDir+"/"+name+".crt", clientsDir+"/"+name+".key")
 		default:
 			return nil, usage.Errorf("--remove %s: %s lists no such member or client", name,
@@ -166,6 +175,7 @@ func (v *inventory) apply(r Request) (obsolete []string, err error) {
 	for _, name := range append([]string{auth.Root}, r.Clients...) {
 		err = cmp.Or(err, v.addClient(name))
 	}
+	v.recordValidity(r)
 	for _, text := range r.Members {
 		err = cmp.Or(err, v.addMember(text))
 	}
@@ -199,6 +209,19 @@ func (v *inventory) apply(r Request) (obsolete []string, err error) {
 		v.InitialCluster = strings.Join(all, ",")
 	}
 	return obsolete, nil
+}
+
+// recordValidity keeps a later renewal from extending a short-lived client certificate.
+func (v *inventory) recordValidity(r Request) {
+	if r.ClientValidFor == 0 {
+		return
+	}
+	if v.ClientValidFor == nil {
+		v.ClientValidFor = make(map[string]time.Duration)
+	}
+	for _, name := range r.Clients {
+		v.ClientValidFor[name] = r.ClientValidFor
+	}
 }
 
 func (v *inventory) addClient(name string) error {

@@ -97,7 +97,8 @@ func (d *directory) planRotation() error {
 		d.Rotation.Step, d.Rotation.Written = requested, false
 	}
 	r := d.request
-	if d.Rotation.keepsCertificates() && (r.Renew || len(r.Members)+len(r.SANs) > 0) {
+	renews := r.Renew || r.RenewClients
+	if d.Rotation.keepsCertificates() && (renews || len(r.Members)+len(r.SANs) > 0) {
 		return usage.Errorf("the old CAs cannot sign, and clients may not trust the new ones yet: "+
 			"run --rotate-ca %s before you renew certificates or add members; to add a member "+
 			"that a rebuild has left out, repeat --rebuild-from with its copy", StepSwitch)
