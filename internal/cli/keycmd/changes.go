@@ -34,6 +34,7 @@ func NewChangesCommand() *cobra.Command {
 			for i, header := range flags.Headers {
 				flags.Headers[i] = secret.MaskArgument(header)
 			}
+			flags.HasFrom = cmd.Flags().Changed("rev")
 			c, err := at.Client()
 			if err != nil {
 				return err

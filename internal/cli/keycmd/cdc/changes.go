@@ -29,6 +29,8 @@ type Flags struct {
 	// From is the first revision to deliver if no position is stored yet. 0 selects the next
 	// revision.
 	From int64
+	// HasFrom is set if From was given explicitly, even as 0.
+	HasFrom bool
 	// Name identifies the stored position. If it is empty, a name is derived from To.
 	Name string
 	// Prefix restricts the feed to keys with this prefix.
@@ -55,7 +57,7 @@ func (f *Flags) Add(flags *pflag.FlagSet) {
 			"standard output")
 	flags.Int64Var(&f.From, "rev", 0,
 		"first revision to deliver if no position is stored yet (0: the next change; 1: all "+
-			"available history)")
+			"available history); a new feed to a file or URL requires --rev or --name")
 	flags.StringVar(&f.Name, "name", "",
 		"name under which the cluster stores the position, so that delivery can resume on any "+
 			"machine (by default the URL with its query hashed; a file resumes at its end)")

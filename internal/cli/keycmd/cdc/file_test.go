@@ -97,7 +97,7 @@ func FuzzFileEnds(f *testing.F) {
 func TestFileResumesAfterIdleRun(t *testing.T) {
 	c, path := startCluster(t), filepath.Join(t.TempDir(), "changes.jsonl")
 	c.put("before")
-	r := c.run(Flags{To: path, Progress: time.Hour})
+	r := c.run(Flags{To: path, HasFrom: true, Progress: time.Hour})
 	awaitInFile(t, path, "progress")
 	r.end()
 	c.put("missed")

@@ -11,8 +11,8 @@ synced. Prefer either to a pipe, whose reader can lose changes. To resume, run t
 
 The command also works with etcd. See docs/guides/change-data-capture.md for the format and an example.`
 	Examples = `  kvorum changes --to - --rev 1
-  kvorum changes --to changes.jsonl --prefix users/
+  kvorum changes --to changes.jsonl --name users --prefix users/
   kvorum changes --to http://127.0.0.1:8080/changes --name search-index
-  kvorum changes --to http://127.0.0.1:8080/changes --header-file /etc/kvorum/headers
+  kvorum changes --to http://127.0.0.1:8080/changes --name audit --header-file /etc/kvorum/headers
   kvorum changes --to - --rev 1 --archive /mnt/backup/kvorum`
 )

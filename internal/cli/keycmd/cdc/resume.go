@@ -55,7 +55,7 @@ func (d *delivery) begin(ctx context.Context, name string, persistent bool) erro
 		}
 	}
 	f, _ := d.target.(*rotatingFile)
-	if err := d.chooseStart(name, stored, f); err != nil {
+	if err := d.chooseStart(name, persistent, stored, f); err != nil {
 		return err
 	}
 	if err := d.chooseResync(ctx, stored, f); err != nil {
@@ -103,7 +103,9 @@ func (d *delivery) newSource(ctx context.Context) (*source, error) {
 }
 
 // chooseStart sets the first revision to deliver. stored and f may be nil.
-func (d *delivery) chooseStart(name string, stored *position, f *rotatingFile) error {
+func (d *delivery) chooseStart(
+	name string, persistent bool, stored *position, f *rotatingFile,
+) error {
 	s := d.source
 	// Without --name, an explicit --rev applies to every new file.
 	restartsFile := f != nil && d.Name == "" && d.From > 0 && !d.progress.started
@@ -123,6 +125,12 @@ func (d *delivery) chooseStart(name string, stored *position, f *rotatingFile) e
 			d.From, s.newest)
 	case d.From > 0:
 		s.next = d.From
+	case persistent && d.Name == "" && !d.HasFrom:
+		// The position belongs to the destination. If a feed's URL, path or host has changed,
+		// starting at the next revision would skip the changes that it has not delivered.
+		return usage.Errorf("found no position for %s: for a new feed, pass --name or --rev; if "+
+			"the destination has changed, pass --rev with the revision after the old position, "+
+			"which is stored under %s", name, keyPrefix)
 	default:
 		s.next = s.newest + 1
 	}

@@ -36,7 +36,7 @@ func TestRotation(t *testing.T) {
 
 func TestRotationWhileStopped(t *testing.T) {
 	c, path := startCluster(t), filepath.Join(t.TempDir(), "changes")
-	r := c.run(Flags{To: path})
+	r := c.run(Flags{To: path, HasFrom: true})
 	awaitInFile(t, path, "progress")
 	r.end()
 	c.put("missed")
