@@ -89,6 +89,11 @@ func (e *Elector) State() (State, <-chan struct{}) {
 		s.Leader = e.leadership.Leader()
 		s.Leads = !e.over && time.Now().Before(e.leadership.Until())
 	}
+	// An application compares the name with its own to decide whether it leads. The name may also
+	// be that of another instance on this host, of an earlier run, or of a term that has ended.
+	if !s.Leads && s.Name == e.cfg.ID {
+		s.Leader = Leader{}
+	}
 	return s, e.changed
 }
 
@@ -183,8 +188,8 @@ func (e *Elector) expireLeader() {
 // did not win, and that a leader with its ID is therefore another instance.
 const duplicateIDDelay = 2 * time.Second
 
-// warnOfDuplicateID warns if another instance leads under this instance's ID, because clients would
-// treat both as the leader.
+// warnOfDuplicateID warns if another instance leads under this instance's ID, because State then
+// names no leader.
 func (e *Elector) warnOfDuplicateID() {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -189,6 +189,22 @@ func start(p *fakeBackend, id string, change func(*Config)) (e *Elector, end fun
 	return e, func() error { cancel(); return <-done }
 }
 
+func TestOnlyTheLeaderReportsItsOwnID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newFakeBackend()
+		for _, c := range []struct{ id, want string }{
+			{"host", "host"}, {"host", ""}, {"other", "host"},
+		} {
+			e, end := start(p, c.id, func(*Config) {})
+			defer func() { _ = end() }()
+			synctest.Wait() // the first one leads
+			if s, _ := e.State(); s.Name != c.want {
+				t.Errorf("instance %s reports %+v, want the name %q", c.id, s, c.want)
+			}
+		}
+	})
+}
+
 // TestDuplicateIDWarning checks that only a waiting instance with the leader's ID logs the warning.
 func TestDuplicateIDWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -300,7 +316,7 @@ func TestTermEndsWithItsReason(t *testing.T) {
 		p.mu.Unlock()
 		<-changed
 		synctest.Wait()
-		if s, _ := e.State(); s.Leads || s.Name != "a" {
+		if s, _ := e.State(); s != (State{}) {
 			t.Errorf("while the task stops: %+v", s)
 		}
 		if err := end(); err != nil {
