@@ -9,6 +9,9 @@ import (
 type Identity struct {
 	User     string
 	Revision uint64
+	// PasswordID is the State.PasswordID with which a JWT was issued. It is empty for other
+	// credentials, and for the JWTs of other issuers.
+	PasswordID string
 }
 
 // Leases looks up the keys attached to a lease. The keys are in no particular order, and an unknown
@@ -42,7 +45,7 @@ func (s *State) RequireUser(id Identity) error {
 }
 
 // RequireAdmin returns an error unless the caller has the root role. As in etcd, it ignores the
-// auth revision of the credentials.
+// auth revision, so the member that receives a JWT must first call CheckJWT.
 func (s *State) RequireAdmin(id Identity) error {
 	switch {
 	case !s.enabled:

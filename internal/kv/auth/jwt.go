@@ -5,6 +5,7 @@ import (
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/rsa"
+	"crypto/sha256"
 	"fmt"
 	"io/fs"
 	"strings"
@@ -79,7 +80,7 @@ func NewJWT(
 	}
 	t.parser = jwt.NewParser(jwt.WithValidMethods([]string{o.Method}), jwt.WithTimeFunc(now))
 	if t.sign != nil { // detect a key that does not match the method now, not at the first login
-		if _, err := t.Issue("probe", 1); err != nil {
+		if _, err := t.Issue(Identity{User: "probe", Revision: 1}); err != nil {
 			return nil, fmt.Errorf("%w: failed to sign with %s: %w", ErrOptions, o.Method, err)
 		}
 	}
@@ -175,13 +176,14 @@ func publicOf(private any) crypto.PublicKey {
 	return nil
 }
 
-// Issue returns a token for a user at the given auth revision.
-func (t *JWT) Issue(user string, revision uint64) (string, error) {
+// Issue returns a token for an identity.
+func (t *JWT) Issue(id Identity) (string, error) {
 	if t.sign == nil {
 		return "", ErrVerifyOnly
 	}
 	token := jwt.NewWithClaims(t.method, jwt.MapClaims{
-		"username": user, "revision": revision, "exp": t.now().Add(t.ttl).Unix(),
+		"username": id.User, "revision": id.Revision, "exp": t.now().Add(t.ttl).Unix(),
+		passwordClaim: id.PasswordID,
 	})
 	text, err := token.SignedString(t.sign)
 	if err != nil {
@@ -233,6 +235,33 @@ func (t *JWT) Identify(token string) (Identity, error) {
 		return Identity{}, ErrInvalidToken
 	}
 	id := Identity{User: user, Revision: uint64(revision)}
+	id.PasswordID, _ = claims[passwordClaim].(string)
 	t.remember(token, claims, id)
 	return id, nil
+}
+
+// passwordClaim is the name of Identity.PasswordID in a token. etcd ignores it.
+const passwordClaim = "password_id"
+
+// PasswordID identifies a user's current password, or is empty if there is none. It allows no
+// guessing of the password, because it does not reveal the salt of the hash.
+func (s *State) PasswordID(user string) string {
+	hash, _ := s.PasswordHash(user) // nil without a password
+	if len(hash) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%.16x", sha256.Sum256(hash))
+}
+
+// CheckJWT returns ErrOldRevision if a token's user may have been deleted, or may have got another
+// password, since the token was issued. Other changes of users and roles leave it valid for
+// administration, so that a script can make several with one token.
+func (s *State) CheckJWT(id Identity) error {
+	if id.Revision >= s.revision {
+		return nil
+	}
+	if id.PasswordID == "" || id.PasswordID != s.PasswordID(id.User) {
+		return ErrOldRevision
+	}
+	return nil
 }

@@ -165,11 +165,11 @@ func TestJWTOfEveryMethod(t *testing.T) {
 			t.Errorf("%s: %v", method, err)
 			continue
 		}
-		token, err := j.Issue("u", 7)
+		token, err := j.Issue(Identity{User: "u", Revision: 7})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if id, err := j.Identify(token); err != nil || id != (Identity{"u", 7}) {
+		if id, err := j.Identify(token); err != nil || id != (Identity{User: "u", Revision: 7}) {
 			t.Errorf("%s: %v, %v", method, id, err)
 		}
 		flipped := []byte(token)
@@ -192,7 +192,7 @@ func TestJWTOfEveryMethod(t *testing.T) {
 		if id, err := verifier.Identify(token); err != nil || id.User != "u" {
 			t.Errorf("%s: with the public key: %v, %v", method, id, err)
 		}
-		if _, err := verifier.Issue("u", 7); !errors.Is(err, ErrVerifyOnly) {
+		if _, err := verifier.Issue(Identity{User: "u", Revision: 7}); !errors.Is(err, ErrVerifyOnly) {
 			t.Errorf("%s: signed with the public key: %v", method, err)
 		}
 	}
@@ -276,7 +276,7 @@ func FuzzJWT(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	good, err := j.Issue("u", 1)
+	good, err := j.Issue(Identity{User: "u", Revision: 1})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -341,7 +341,7 @@ func TestKnownJWT(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	token, err := j.Issue("u", 7)
+	token, err := j.Issue(Identity{User: "u", Revision: 7})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -183,7 +183,9 @@ func (a *Accounts) issue(
 	ctx context.Context, user string, table *auth.State, jwt *auth.JWT,
 ) (*pb.AuthenticateResponse, error) {
 	if jwt != nil { // a JWT is self-contained and needs no replication
-		token, err := jwt.Issue(user, table.Revision())
+		token, err := jwt.Issue(auth.Identity{
+			User: user, Revision: table.Revision(), PasswordID: table.PasswordID(user),
+		})
 		if err != nil {
 			return nil, err
 		}

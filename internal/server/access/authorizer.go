@@ -144,7 +144,7 @@ func (a *Authorizer) identify(c auth.Caller, table *auth.State) (auth.Identity, 
 		return auth.Identity{}, nil
 	case c.HasToken && a.isJWT(c.Token):
 		if who, ok := a.jwt.Known(c.Token); ok {
-			return who, nil
+			return who, table.CheckJWT(who)
 		}
 		return auth.Identity{}, ErrWouldBlock
 	case c.HasToken:
@@ -204,6 +204,9 @@ func (a *Authorizer) identifyBlocking(
 	case !errors.Is(err, ErrWouldBlock):
 	case c.HasToken && a.isJWT(c.Token):
 		who, err = a.jwt.Identify(c.Token)
+		if err == nil {
+			err = table.CheckJWT(who)
+		}
 	case c.HasToken:
 		if err = a.catchUp(ctx); err != nil {
 			break

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/crypto/bcrypt"
@@ -182,4 +183,45 @@ func expectError(t *testing.T, got, want error) {
 	if !errors.Is(got, want) {
 		t.Fatalf("got error %v, want %v", got, want)
 	}
+}
+
+func TestJWTAdministersUntilItsPasswordChanges(t *testing.T) {
+	a, s := newAuthorizer(t, false)
+	opts, err := auth.ParseOptions("jwt,sign-method=HS256,priv-key=k")
+	if err != nil {
+		t.Fatal(err)
+	}
+	key := func(string) ([]byte, error) { return []byte("key"), nil }
+	if a.jwt, err = auth.NewJWT(opts, key, time.Now); err != nil {
+		t.Fatal(err)
+	}
+	accounts := NewAccounts(a, nil, func() *pb.ResponseHeader { return nil }, context.WithCancel)
+	login, err1 := accounts.Authenticate(t.Context(),
+		&pb.AuthenticateRequest{Name: auth.Root, Password: "old"})
+	ofEtcd, err2 := a.jwt.Issue(auth.Identity{User: auth.Root, Revision: s.state.Revision()})
+	if err := errors.Join(err1, err2); err != nil {
+		t.Fatal(err)
+	}
+	check := func(step, token string, want error) {
+		t.Helper()
+		caller := auth.Caller{Token: token, HasToken: true}
+		ctx := auth.WithCaller(t.Context(), caller)
+		_, signErr := a.Sign(ctx, caller, &pb.InternalRaftRequest{
+			AuthDisable: new(pb.AuthDisableRequest),
+		})
+		streamErr := a.NewStreamAccess(ctx).Allow((*auth.State).RequireAdmin)
+		for i, err := range []error{signErr, streamErr, a.RequireAdmin(ctx), a.RequireUser(ctx)} {
+			if !errors.Is(err, want) {
+				t.Errorf("%s: check %d: %v, want %v", step, i, err, want)
+			}
+		}
+	}
+	check("a current token of etcd", ofEtcd, nil)
+	s.apply(&pb.InternalRaftRequest{AuthRoleDelete: &pb.AuthRoleDeleteRequest{Role: "reader"}})
+	check("an older token of etcd", ofEtcd, auth.ErrOldRevision)
+	check("an unrelated change", login.Token, nil)
+	s.apply(&pb.InternalRaftRequest{AuthUserChangePassword: &pb.AuthUserChangePasswordRequest{
+		Name: auth.Root, HashedPassword: hashed("new"),
+	}})
+	check("a new password", login.Token, auth.ErrOldRevision)
 }
