@@ -113,13 +113,13 @@ func checkUnguarded(t *testing.T, s *Server, basic, maintenance bool) {
 	}
 	check(basic, errorOf(s.Leases.LeaseKeepAlive(stale, &pb.LeaseKeepAliveRequest{ID: 900})),
 		ttl(false),
-		errorOf(s.Leases.LeaseLeases(ctx, &pb.LeaseLeasesRequest{})),
-		errorOf(s.Leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: 901, TTL: 600})),
 		errorOf(s.Cluster.MemberList(stale, &pb.MemberListRequest{})),
-		errorOf(s.Maintenance.Alarm(ctx, &pb.AlarmRequest{})),
+		errorOf(s.Maintenance.Alarm(ctx, &pb.AlarmRequest{})))
+	check(maintenance, errorOf(s.Monitor.Status(ctx, &pb.StatusRequest{})))
+	check(false, errorOf(s.Leases.LeaseLeases(ctx, &pb.LeaseLeasesRequest{})),
+		errorOf(s.Leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: 901, TTL: 600})),
 		errorOf(s.Maintenance.Alarm(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE})),
-		errorOf(s.Keys.Compact(ctx, &pb.CompactionRequest{Revision: s.store.Revision()})))
-	check(maintenance, errorOf(s.Monitor.Status(ctx, &pb.StatusRequest{})),
+		errorOf(s.Keys.Compact(ctx, &pb.CompactionRequest{Revision: s.store.Revision()})),
 		errorOf(s.Cluster.MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: uint64(s.Local.ID())})))
 	check(false, ttl(true), errorOf(s.Leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 900})),
 		errorOf(s.Leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 901})),

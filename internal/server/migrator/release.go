@@ -132,23 +132,20 @@ func (m *Migrator) Unguarded() auth.Unguarded {
 		return auth.Unguarded{}
 	}
 	unguarded := etcdapply.UnguardedIn(release.String())
-	// Only a migration must not fail the requests of running clients at any price. A new or
-	// restored cluster does not let an anonymous caller compact it or raise an alarm.
-	if cluster, _ := m.cfg.Store.ClusterVersion(); cluster.IsAdopted() {
-		unguarded.Disruptive = false
-	}
+	// Until the cutover, a client must get the same response from every member, and etcd's members
+	// serve those requests anyway. Afterward, no anonymous caller compacts or raises an alarm.
+	unguarded.Disruptive = unguarded.Disruptive && m.following()
 	return unguarded
 }
 
-// IsUnguardedWrite implements access.Config.Unguarded. A revoke is unguarded only until the
-// cutover, because only etcd's rules can check at apply time that the lease still has no keys.
+// IsUnguardedWrite implements access.Config.Unguarded.
 func (m *Migrator) IsUnguardedWrite(req proto.Message) bool {
 	r := command.Of(req)
 	switch {
 	case !m.Unguarded().Disruptive:
 		return false
 	case r.LeaseRevoke != nil:
-		return m.following() && len(m.cfg.Store.AttachedKeys(r.LeaseRevoke.ID)) == 0
+		return len(m.cfg.Store.AttachedKeys(r.LeaseRevoke.ID)) == 0
 	}
 	return r.Compaction != nil || r.Alarm != nil || r.LeaseGrant != nil
 }
@@ -167,8 +164,8 @@ func (m *Migrator) LogEtcdRelease() {
 	case !m.member.AuthEnabled() || m.cfg.StrictAuth || m.cfg.RaiseClusterVersion:
 	case m.Unguarded().Disruptive:
 		m.cfg.Logger.Warn("serving lease, member list, alarm and compaction requests without "+
-			"credentials, as the replaced etcd does; set --strict-auth once all clients "+
-			"authenticate them", "etcd-version", release.String())
+			"credentials, as the replaced etcd does; from the cutover, only lease renewals and "+
+			"the lists of members and alarms need none", "etcd-version", release.String())
 	case m.Unguarded().Basic:
 		m.cfg.Logger.Warn("serving lease renewals and the member list without credentials, as "+
 			"the imitated etcd does; set --strict-auth once all clients authenticate them",
