@@ -23,56 +23,77 @@ import (
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
-// revocationsFile is the file in fixturesDir that has the adopted revocation lists.
-const revocationsFile = "revocations.json"
+// Files in fixturesDir. revocationsFile has the adopted revocation lists, and the peers that are cut
+// off. Without --shared-crl-file, revokedPeersFile has the latter.
+const (
+	revocationsFile  = "revocations.json"
+	revokedPeersFile = "revoked-peers.json"
+)
 
-// revocations implements --shared-crl-file for a machine. Without that flag it is nil, and its
-// methods do nothing.
+// revocations applies the revocation lists of a machine to its open connections, and implements
+// --shared-crl-file. Without any list it is nil, and its methods do nothing.
 type revocations struct {
-	// lists has an entry for each certificates.kind that has a trusted CA file.
+	// isShared is set with --shared-crl-file.
+	isShared bool
+	// lists has an entry for each certificates.kind that has a trusted CA file and a list.
 	lists    map[string]*tlsconfig.SharedLists
 	exchange *crlexchange.Exchange // nil until startExchange is called
 	// ownFiles has the member's own certificates, for each key of lists.
 	ownFiles map[string][]string
-	// exchangeTLS is Server.PeerTLS without the shared lists, or nil if that is unusable.
+	// exchangeTLS is Server.PeerTLS without any list, or nil if that is unusable.
 	exchangeTLS func() *tls.Config
 }
 
-// loadRevocations reads --shared-crl-file, and adds its lists to the options of the ports.
+// loadRevocations reads the revocation lists, and adds them to the options of the ports.
 func (c *Config) loadRevocations(clients, peers *certificates) error {
-	if c.SharedCRLFile == "" {
-		return nil
-	}
 	r := &revocations{
-		lists: make(map[string]*tlsconfig.SharedLists), ownFiles: make(map[string][]string),
+		isShared: c.SharedCRLFile != "",
+		lists:    make(map[string]*tlsconfig.SharedLists), ownFiles: make(map[string][]string),
 	}
 	for _, t := range []*certificates{clients, peers} {
-		if t.Options.TrustedCAFile == "" {
+		o := &t.Options
+		if o.TrustedCAFile == "" || (!r.isShared && o.CRLFile == "") {
 			continue
 		}
-		if tlsconfig.IsPipe(t.Options.TrustedCAFile) || tlsconfig.IsPipe(c.SharedCRLFile) {
+		if r.isShared && (tlsconfig.IsPipe(o.TrustedCAFile) || tlsconfig.IsPipe(c.SharedCRLFile)) {
 			return usage.Errorf("--shared-crl-file and the trusted CA files cannot be pipes: " +
 				"specify regular files")
 		}
-		t.Options.Logger = c.Server.Logger
-		t.Options.Shared = tlsconfig.NewSharedLists(t.Options, c.SharedCRLFile)
-		r.lists[t.kind] = t.Options.Shared
+		o.Logger = c.Server.Logger
+		lists := tlsconfig.NewSharedLists(*o, c.SharedCRLFile)
+		if !r.isShared {
+			if err := lists.Reload(); err != nil {
+				continue // certificates.load reports the CA file, if a listener needs it
+			}
+		}
+		o.Shared, r.lists[t.kind] = lists, lists
 		if !t.readsPipe() {
-			r.ownFiles[t.kind] = []string{t.Options.CertFile, t.Options.ClientCertFile}
+			r.ownFiles[t.kind] = []string{o.CertFile, o.ClientCertFile}
 		}
 	}
-	if len(r.lists) == 0 {
-		return usage.Errorf("--shared-crl-file requires --trusted-ca-file or " +
-			"--peer-trusted-ca-file: set one of them to the CA that signs the lists")
+	if len(r.lists) == 0 { // package config rejects a list without a CA
+		return nil
 	}
 	if err := r.reload(); err != nil {
 		return &usage.Error{Err: err}
 	}
-	c.revocations, c.Entry.Join.Options.Shared = r, clients.Options.Shared
+	c.revocations = r
+	if r.isShared {
+		c.Entry.Join.Options.Shared = clients.Options.Shared
+	}
 	if peers.Options.Shared != nil {
 		c.Server.TrackPeerTLS = peers.Options.Shared.TrackDialed
 	}
 	return nil
+}
+
+// sharesLists reports whether --shared-crl-file is set.
+func (r *revocations) sharesLists() bool { return r != nil && r.isShared }
+
+// involvesPeers reports whether the exchange contacts the other members. For --client-crl-file
+// alone, it only watches the file.
+func (r *revocations) involvesPeers() bool {
+	return r != nil && (r.isShared || r.lists["peer"] != nil)
 }
 
 // reload returns an error if a file is unusable, or if the shared file applies to no port.
@@ -104,11 +125,13 @@ func (r *revocations) startExchange(c *Config) {
 		}
 		return lists
 	}
-	if r == nil {
+	if !r.sharesLists() {
 		if lists, _ := restore.Revocations(c.Server.FS, c.Server.DataDir); len(lists) > 0 {
 			c.Server.Logger.Warn("ignoring the certificate revocations of the restored backup; " +
 				"set --shared-crl-file to apply them")
 		}
+	}
+	if r == nil {
 		return
 	}
 	seeds := slices.Clone(c.Entry.Join.At)
@@ -122,14 +145,23 @@ func (r *revocations) startExchange(c *Config) {
 		client.TLS = r.exchangeTLS
 	}
 	cfg := crlexchange.Config{
-		Lists: r.lists, Seeds: seeds, Client: client, Restored: restored, Logger: c.Server.Logger,
-		FS: c.Server.FS, File: filepath.Join(c.Server.DataDir, fixturesDir, revocationsFile),
+		Lists: r.lists, Client: client, Logger: c.Server.Logger, FS: c.Server.FS,
+		File: filepath.Join(c.Server.DataDir, fixturesDir, revokedPeersFile),
+	}
+	if r.involvesPeers() {
+		cfg.Seeds = seeds
+	}
+	if r.isShared {
+		cfg.Restored = restored
+		cfg.File = filepath.Join(c.Server.DataDir, fixturesDir, revocationsFile)
 	}
 	if own := r.ownFiles["peer"]; own != nil {
 		cfg.CertFile, cfg.ClientCertFile = own[0], own[1]
 	}
 	r.exchange = crlexchange.Start(cfg)
-	c.Server.RevocationLists = r.exchange.ForBackup
+	if r.isShared {
+		c.Server.RevocationLists = r.exchange.ForBackup
+	}
 }
 
 // loadExchangeTLS prepares the connections of the exchange. A pipe cannot be read again for them,
@@ -139,7 +171,7 @@ func (r *revocations) loadExchangeTLS(peers *certificates) {
 		return
 	}
 	o := peers.Options
-	o.Shared = nil
+	o.Shared, o.CRLFile = nil, ""
 	r.exchangeTLS, _ = o.Client() // loadTLS reports the error
 }
 
@@ -175,7 +207,7 @@ func (m exchangeMember) Replicate(ctx context.Context, lists [][]byte) error {
 func attachRevocations(
 	r *revocations, member *server.Server, peerHandler http.Handler,
 ) http.Handler {
-	if r == nil {
+	if !r.involvesPeers() {
 		return peerHandler
 	}
 	r.exchange.Attach(exchangeMember{member})
@@ -249,7 +281,7 @@ func (r *revocations) observeFiles() []health.Observation {
 
 // accepted returns the revocations and the CAs that are in effect.
 func (r *revocations) accepted() (a health.Accepted) {
-	if r == nil {
+	if !r.sharesLists() {
 		return a
 	}
 	_ = r.reload() // observe reports the error
@@ -271,7 +303,7 @@ func (r *revocations) accepted() (a health.Accepted) {
 // safeguards returns the entries of health.Member.Safeguards that show a member which lacks a
 // revocation, or has missed a step of a CA rotation.
 func (r *revocations) safeguards() map[string]string {
-	if r == nil {
+	if !r.sharesLists() {
 		return map[string]string{"shared-crl-file": health.NotSet}
 	}
 	caFlags := map[string]string{"client": "trusted-ca-file", "peer": "peer-trusted-ca-file"}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -41,8 +42,10 @@ type certificates struct {
 	checkCRL func() (damage, unusable error)
 	// expiries is nil unless a listener uses TLS.
 	expiries *tlsconfig.Expiries
-	// commonCA is set if the member trusted its own certificate at the start, as its peers then do.
-	commonCA bool
+	// advertised are the member's URLs for this kind of port.
+	advertised []string
+	// checkRenewal is nil unless a listener uses certificate files that can be renewed.
+	checkRenewal func(now time.Time) error
 }
 
 // loadTLS loads the client and peer certificates, and generates self-signed ones where requested.
@@ -52,12 +55,13 @@ func (c *Config) loadTLS(now time.Time) (clients, peers *certificates, err error
 		rejected: "rejected connection on client endpoint",
 		urls: slices.Concat(c.Clients, c.HTTPClients, c.Metrics, c.REST,
 			c.ClientTLS.urlsOf(c.ClientListeners)),
+		advertised: c.Server.AdvertiseClientURLs,
 	}
 	peers = &certificates{
 		TLS: c.PeerTLS, kind: "peer", certFlag: "peer-cert-file",
 		rejected: "rejected connection on peer endpoint",
 		urls:     slices.Concat(c.Peers, c.PeerTLS.urlsOf(c.PeerListeners)),
-		hosts:    c.securePeerHosts(),
+		hosts:    c.securePeerHosts(), advertised: c.Server.InitialCluster[c.Server.Name],
 	}
 	// HTTP/2 on the peer port is for gRPC only; curl and probes need HTTP/1.1 there.
 	peers.Options.PreferHTTP1 = true
@@ -144,7 +148,7 @@ func (t *certificates) invalid(err error) error {
 // hide a failed rotation.
 func (t *certificates) verify(now time.Time) error {
 	o := t.Options
-	if t.server == nil || !t.used() || o.SelfSigned || t.readsPipe() {
+	if t.checkRenewal == nil {
 		return nil
 	}
 	if t.checkCRL != nil {
@@ -160,17 +164,19 @@ func (t *certificates) verify(now time.Time) error {
 		if err := o.CheckServing(now, t.hosts...); errors.As(err, new(x509.HostnameError)) {
 			return err
 		}
-		if _, err = o.Client(); err == nil && t.commonCA && !t.trustsItself() {
-			return fmt.Errorf("%s is not signed by a CA in %s", o.CertFile, o.TrustedCAFile)
-		}
+		_, err = o.Client()
 	}
-	return err
+	return cmp.Or(err, t.checkRenewal(now))
 }
 
-// trustsItself reports whether a trusted CA has signed the certificate's chain, even if expired.
-func (t TLS) trustsItself() bool {
-	chain := tlsconfig.Options{TrustedCAFile: t.Options.CertFile}
-	return tlsconfig.Options{TrustedCAFile: t.Options.TrustedCAFile}.TrustsClientsOf(chain)
+// secureHosts returns the hosts of the URLs that use TLS.
+func secureHosts(urls []string) (hosts []string) {
+	for _, text := range urls {
+		if u, err := url.Parse(text); err == nil && address.Secure(u) && u.Hostname() != "" {
+			hosts = append(hosts, u.Hostname())
+		}
+	}
+	return hosts
 }
 
 // maxDueCertificates limits the findings about the certificates of one kind of port.
@@ -234,21 +240,11 @@ func (c *Config) dialsTLS() bool {
 // warnOfOpenPeerPort warns if the peer port admits callers that are not members. A peer can
 // read and change all data, regardless of users and roles.
 func warnOfOpenPeerPort(clients, peers *certificates, log *slog.Logger) {
-	const remedy = "set --peer-cert-allowed-cn or --peer-cert-allowed-hostname, or set " +
-		"--peer-trusted-ca-file to a certificate authority that signs only member certificates"
-	o := peers.Options
-	switch {
-	case peers.used() && clients.used() && o.TrustsClientsOf(clients.Options):
-		log.Warn("the peer port trusts the same CA as the client port, so any client "+
-			"certificate can act as a peer and bypass authorization; "+remedy,
-			"peer-trusted-ca-file", o.TrustedCAFile,
-			"trusted-ca-file", clients.Options.TrustedCAFile)
-	}
 	if !clients.used() || !clients.Options.RequiresCertificates() {
 		return
 	}
 	for _, u := range peers.urls {
-		if admitsAnyone(u, o) {
+		if admitsAnyone(u, peers.Options) {
 			log.Warn("the client port requires certificates but the peer port does not, so "+
 				"anyone who can reach it can act as a peer; use https peer URLs with "+
 				"--peer-cert-file, --peer-key-file and --peer-trusted-ca-file", "url", u.String())
@@ -296,7 +292,14 @@ func (t *certificates) load(c *Config, now time.Time) error {
 	if err != nil {
 		return t.invalid(err)
 	}
-	t.server, t.commonCA = server, t.kind == "peer" && !t.readsPipe() && t.trustsItself()
+	t.server = server
+	if t.used() && !t.Options.SelfSigned && !t.readsPipe() {
+		use := tlsconfig.Use{Hosts: secureHosts(t.advertised), IsPeer: t.kind == "peer"}
+		if use.IsPeer && !c.ClientTLS.readsPipe() { // see peerGate
+			use.RequiresHost = t.Options.TrustsClientsOf(c.ClientTLS.Options)
+		}
+		t.checkRenewal = t.Options.RenewalCheck(use, now)
+	}
 	if crl := t.Options.CRLFile; crl != "" && !tlsconfig.IsPipe(crl) &&
 		(t.Options.RequiresCertificates() || t.kind == "peer") { // members also verify servers
 		t.checkCRL = tlsconfig.RevocationCheck(crl)

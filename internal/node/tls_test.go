@@ -5,8 +5,6 @@ import (
 	"crypto/tls"
 	"log/slog"
 	"net/url"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -30,24 +28,17 @@ func tlsMember(t *testing.T, clientURL, peerURL string) (*Config, *bytes.Buffer)
 	return cfg, log
 }
 
-func TestWarnsIfClientsCanActAsPeers(t *testing.T) {
+func TestWarnsIfAnyoneCanActAsAPeer(t *testing.T) {
 	dir := t.TempDir()
 	ca, peerCA := certtest.NewAuthority(t, dir, "ca"), certtest.NewAuthority(t, dir, "peer-ca")
 	own := ca.Issue("own", "member")
-	content, err := os.ReadFile(ca.File)
-	if err != nil {
-		t.Fatal(err)
-	}
-	copied := filepath.Join(dir, "copy.crt")
-	certtest.Replace(t, copied, content)
 	type options = tlsconfig.Options
 	for _, c := range []struct {
 		url  string
 		peer options
 		want string
 	}{
-		{"https://h:2", options{TrustedCAFile: ca.File}, "same CA"},
-		{"https://h:2", options{TrustedCAFile: copied}, "same CA"},
+		{"https://h:2", options{TrustedCAFile: ca.File}, ""},
 		{"https://h:2", options{}, "the peer port does not"},
 		{"http://h:2", options{TrustedCAFile: peerCA.File}, "the peer port does not"},
 		{"http://localhost:2", options{}, ""},

@@ -16,6 +16,7 @@
 //
 // A revocation never costs the quorum. The peer port admits a running voter with a revoked
 // certificate until a majority of the voters works without it. The client ports make no exception.
+// With --peer-crl-file alone, the messages have no lists, and only serve that protection.
 //
 // The adopted lists and the peers' URLs are stored in the data directory.
 //

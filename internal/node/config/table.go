@@ -308,7 +308,7 @@ var table = []Flag{
 	{
 		Name: "shared-crl-file", Group: Own,
 		Help: "Signed certificate revocation lists (CRLs) of the client and peer CAs. Members " +
-			"exchange their lists, and close the connections of revoked certificates",
+			"exchange their lists, so that one installation revokes a certificate on all",
 		field: func(c *node.Config) any { return &c.SharedCRLFile },
 	},
 	{

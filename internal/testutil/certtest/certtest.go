@@ -108,10 +108,19 @@ func (a *Authority) IssueDue(file, commonName string, hosts ...string) Pair {
 
 func (a *Authority) issue(file, commonName string, notAfter time.Time, hosts []string) Pair {
 	a.t.Helper()
+	expire := func(c *x509.Certificate) { c.NotAfter = notAfter }
+	return a.IssueWith(expire, file, commonName, hosts...)
+}
+
+// IssueWith is like Issue, but lets edit change the certificate before it is signed.
+func (a *Authority) IssueWith(
+	edit func(*x509.Certificate), file, commonName string, hosts ...string,
+) Pair {
+	a.t.Helper()
 	a.next++
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(a.next), Subject: pkix.Name{CommonName: commonName},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: notAfter,
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
@@ -122,6 +131,7 @@ func (a *Authority) issue(file, commonName string, notAfter time.Time, hosts []s
 			template.DNSNames = append(template.DNSNames, h)
 		}
 	}
+	edit(template)
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		a.t.Fatal(err)

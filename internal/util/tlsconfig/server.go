@@ -81,8 +81,8 @@ func (o Options) addClientAuth(cfg *tls.Config) error {
 	return nil
 }
 
-// CheckServing returns an error if the server's certificate is not valid at now, or if there are
-// hosts and it is valid for none of them.
+// CheckServing returns an error if the server's certificate is not valid at now or not meant for a
+// server, or if there are hosts and it is valid for none of them.
 func (o Options) CheckServing(now time.Time, hosts ...string) error {
 	if !o.HasCertificate() || o.SelfSigned {
 		return nil
@@ -96,7 +96,8 @@ func (o Options) CheckServing(now time.Time, hosts ...string) error {
 			break
 		}
 	}
-	if err = cmp.Or(checkValidity(own.Leaf, now), err); err != nil {
+	err = cmp.Or(checkValidity(own.Leaf, now), err, checkUsage(own.Leaf, x509.ExtKeyUsageServerAuth))
+	if err != nil {
 		return fmt.Errorf("%s: %w", o.CertFile, err)
 	}
 	return nil

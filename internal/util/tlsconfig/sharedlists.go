@@ -1,6 +1,7 @@
 package tlsconfig
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"crypto/x509"
 	"errors"
@@ -24,11 +25,14 @@ const maxUnverifiedBytes = 16 << 20
 // The lists are merged, and not ordered by their numbers. OpenSSL omits the number by default, and
 // a CA that was restored from a backup reuses numbers, and lacks the latest entries. A revocation
 // therefore lasts until its CA withdraws it, or is no longer trusted.
+//
+// Without a shared file, only Options.CRLFile applies. Nothing is then adopted or merged, so that
+// an entry ends when the operator removes it from that file, as in etcd.
 type SharedLists struct {
 	log      *slog.Logger
 	certFile string
 	cas      *cached[*[]*x509.Certificate]
-	shared   *cached[*listFile]
+	shared   *cached[*listFile] // nil without a shared file
 	own      *cached[*listFile] // Options.CRLFile, or nil
 
 	// reloading is held while the files are read, which may block. It is acquired before mu.
@@ -59,14 +63,23 @@ type listFiles struct {
 }
 
 // NewSharedLists returns the lists for the CAs of o, to be assigned to Options.Shared. Reload adds
-// those in sharedFile and in Options.CRLFile. All other methods require an earlier Reload.
+// those in sharedFile, which may be "", and in Options.CRLFile. All other methods require an
+// earlier Reload that has read the CAs.
 func NewSharedLists(o Options, sharedFile string) *SharedLists {
 	s := &SharedLists{
-		log: o.logger(), cas: caList(o.TrustedCAFile), shared: cachedListFile(sharedFile),
-		conns: make(map[*trackedConn]Remote),
+		log: o.logger(), cas: caList(o.TrustedCAFile), conns: make(map[*trackedConn]Remote),
+	}
+	if IsPipe(o.TrustedCAFile) { // the listener reads it; Options.CRLFile works without the CAs
+		s.cas.paths = nil
+		s.cas.parse = func([][]byte) (*[]*x509.Certificate, error) {
+			return new([]*x509.Certificate), nil
+		}
+	}
+	if sharedFile != "" {
+		s.shared = cachedListFile(sharedFile)
 	}
 	if o.CRLFile != "" && !IsPipe(o.CRLFile) {
-		s.own = cachedListFile(o.CRLFile)
+		s.own = revocations(o.CRLFile, slog.New(slog.DiscardHandler))
 	}
 	if !IsPipe(o.CertFile) {
 		s.certFile = o.CertFile
@@ -99,9 +112,13 @@ func (s *SharedLists) reload() (revoked []*trackedConn, err error) {
 		return nil, err
 	}
 	if s.own != nil {
-		files.own, _, _ = s.own.poll() // while it is unusable, handshakes fail and report why
+		// While it is unusable, handshakes fail and report why, and its last lists stay in effect.
+		own, _, _ := s.own.poll()
+		files.own = cmp.Or(own, s.loaded.own)
 	}
-	files.shared, _, err = s.shared.poll()
+	if s.shared != nil {
+		files.shared, _, err = s.shared.poll()
+	}
 	var ownChain []*x509.Certificate
 	if files != s.loaded { // only this function writes s.loaded
 		ownChain = CertificatesIn(s.certFile)
@@ -114,7 +131,7 @@ func (s *SharedLists) reload() (revoked []*trackedConn, err error) {
 		revoked = s.revokedConnsLocked()
 	}
 	switch {
-	case err != nil:
+	case err != nil, s.shared == nil:
 	case files.shared.damage != nil:
 		err = fmt.Errorf("%s: %w", s.shared.paths[0], files.shared.damage)
 	case !s.sharedIsSigned:
@@ -127,6 +144,9 @@ func (s *SharedLists) reload() (revoked []*trackedConn, err error) {
 func (s *SharedLists) loadLocked(files listFiles, ownChain []*x509.Certificate) {
 	earlier := s.merged
 	s.loaded, s.merged = files, nil
+	if s.shared == nil {
+		return
+	}
 	for _, l := range earlier {
 		// The list of a CA that has been removed is not that of an intermediate CA.
 		s.addLocked(l.list, l.signer == nil)
@@ -192,6 +212,9 @@ func (s *SharedLists) Adopt(lists [][]byte) { s.adopt(lists, false) }
 func (s *SharedLists) AdoptUnverified(lists [][]byte) { s.adopt(lists, true) }
 
 func (s *SharedLists) adopt(lists [][]byte, orUnverified bool) {
+	if s.shared == nil {
+		return
+	}
 	var revoked []*trackedConn
 	s.mu.Lock()
 	earlier := s.merged
@@ -233,6 +256,16 @@ func (s *SharedLists) Spare(leaves []*x509.Certificate) {
 	s.closeAll(revoked)
 }
 
+// spares reports whether leaf is among the arguments of Spare. s may be nil.
+func (s *SharedLists) spares(leaf *x509.Certificate) bool {
+	if s == nil {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.spared, leaf.Equal)
+}
+
 // revokedConnsLocked returns the connections that the caller must close.
 func (s *SharedLists) revokedConnsLocked() (revoked []*trackedConn) {
 	for conn, remote := range s.conns {
@@ -252,6 +285,12 @@ func (s *SharedLists) admitLocked(r Remote) error {
 }
 
 func (s *SharedLists) checkLocked(r Remote) error {
+	// Options.CRLFile is trusted, so it also has entries that are unfit for s.merged.
+	if own := s.loaded.own; own != nil {
+		if err := own.check(r, *s.loaded.cas); err != nil {
+			return err
+		}
+	}
 	return slices.Concat(s.merged, s.local).check(r.certificates(), r.Verified)
 }
 
@@ -286,6 +325,11 @@ func (s *SharedLists) IsEmpty() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	hasEntries := func(l heldList) bool { return len(l.entries) > 0 }
+	if own := s.loaded.own; own != nil {
+		if slices.ContainsFunc(own.lists, func(l *list) bool { return len(l.entries) > 0 }) {
+			return false
+		}
+	}
 	return !slices.ContainsFunc(s.merged, hasEntries) && !slices.ContainsFunc(s.local, hasEntries)
 }
 

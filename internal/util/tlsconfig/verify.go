@@ -46,7 +46,8 @@ func (v *verifier) verify(ctx context.Context, state tls.ConnectionState, client
 		if err != nil {
 			return fmt.Errorf("revocation list: %w", err)
 		}
-		if err := revoked.check(RemoteOf(state), v.trustedCAs()); err != nil {
+		err = revoked.check(RemoteOf(state), v.trustedCAs())
+		if err != nil && !v.options.Shared.spares(state.PeerCertificates[0]) {
 			return err
 		}
 	}
@@ -56,7 +57,7 @@ func (v *verifier) verify(ctx context.Context, state tls.ConnectionState, client
 			return err
 		}
 	}
-	if err := v.checkAllowed(state.PeerCertificates[0]); err != nil {
+	if err := v.options.checkAllowed(state.PeerCertificates[0]); err != nil {
 		return err
 	}
 	if client == nil || !v.options.CheckAddress {
@@ -77,14 +78,12 @@ func (v *verifier) trustedCAs() []*x509.Certificate {
 }
 
 // checkAllowed checks a certificate against the allowed names.
-func (v *verifier) checkAllowed(leaf *x509.Certificate) error {
-	o := v.options
+func (o Options) checkAllowed(leaf *x509.Certificate) error {
 	if len(o.AllowedCNs) > 0 && !slices.Contains(o.AllowedCNs, leaf.Subject.CommonName) {
 		return fmt.Errorf("%w: common name %q is not allowed", errNotAllowed,
 			leaf.Subject.CommonName)
 	}
-	if len(o.AllowedHostnames) > 0 && !slices.ContainsFunc(o.AllowedHostnames,
-		func(host string) bool { return leaf.VerifyHostname(host) == nil }) {
+	if len(o.AllowedHostnames) > 0 && !NamesAny(leaf, o.AllowedHostnames) {
 		return fmt.Errorf("%w: the certificate matches none of the allowed hostnames",
 			errNotAllowed)
 	}
@@ -96,7 +95,7 @@ func (v *verifier) checkAllowed(leaf *x509.Certificate) error {
 func checkAddress(
 	ctx context.Context, resolver Resolver, leaf *x509.Certificate, remote net.Addr,
 ) error {
-	if len(leaf.IPAddresses) == 0 && len(leaf.DNSNames) == 0 || remote.Network() == "unix" {
+	if !HasHosts(leaf) || remote.Network() == "unix" {
 		return nil
 	}
 	host, _, err := net.SplitHostPort(remote.String())
