@@ -34,6 +34,8 @@ type listeners struct {
 	clientPorts, peerPorts, metricsPorts, restPorts []*portmux.Port
 	// If not nil, these handlers are already serving HTTP on their ports.
 	peerStartup, clientStartup, metricsStartup *startupHandler
+	// peerGate guards the peer ports. It is nil if there are none.
+	peerGate *peerGate
 	// peerMux holds the routes of peerStartup.
 	peerMux *http.ServeMux
 	// why is the reason why the member is not ready. clientStartup and metricsStartup report it to

@@ -82,7 +82,10 @@ func Reopen(ctx context.Context, cfg Config, last startup.Failure) (_ *Node, err
 		closeListeners(listeners.peer)
 		return nil, err
 	}
+	gate := newPeerGate(&cfg, clientTLS, peerTLS, machine)
+	listeners.peerGate = gate
 	peers, logicalPeers := listeners.split(machine.Divert)
+	peers, logicalPeers = gate.guard(peers), gate.guard(logicalPeers)
 	cfg.Server.PeerListeners = peers
 	machine.Start(logicalPeers) // logical clusters serve while this member waits for its cluster
 	if cfg.Server, err = prepareMember(ctx, cfg, listeners, machine, last); err != nil {
@@ -91,6 +94,7 @@ func Reopen(ctx context.Context, cfg Config, last startup.Failure) (_ *Node, err
 		closeListeners(listeners.peer)
 		return nil, cmp.Or(ctx.Err(), err)
 	}
+	gate.addConfigured(&cfg.Server)
 	n, err := start(ctx, cfg, listeners, machine)
 	if err != nil {
 		machine.Close()
@@ -129,6 +133,7 @@ func start(
 	}
 	if machine != nil {
 		machine.Attach(member)
+		listeners.peerGate.member.Store(member)
 	}
 	running, stop := context.WithCancel(context.Background())
 	n.stop = stop

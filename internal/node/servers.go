@@ -141,7 +141,7 @@ func startServers(
 	client, monitoring, peer := etcdhttp.NewServer(handler, log),
 		etcdhttp.NewServer(etcdhttp.NewMonitoring(pages),
 			log),
-		etcdhttp.NewServer(member.PeerHandler(peerHandler), log)
+		etcdhttp.NewServer(listeners.peerGate.handler(member.PeerHandler(peerHandler)), log)
 	example := rest.NewRaftexample(rest.MemberOf(member))
 	plain := rest.NewServer(etcdhttp.Guard(pages, d.guards.http.Limit(example)), log)
 	plain.Handler = d.writes.Track(plain.Handler)

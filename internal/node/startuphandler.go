@@ -78,7 +78,7 @@ func (l *listeners) peerStartupMux(log *slog.Logger) *http.ServeMux {
 	if l.peerMux == nil {
 		l.peerMux = http.NewServeMux()
 		l.peerMux.HandleFunc("/", notRunning)
-		guarded := origin.Guard(l.peerMux)
+		guarded := l.peerGate.handler(origin.Guard(l.peerMux))
 		l.peerStartup = newStartupHandler(l.peerPorts,
 			func(http.Handler) http.Handler { return guarded }, log)
 	}

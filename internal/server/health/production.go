@@ -51,7 +51,8 @@ var checklist = []row{
 	},
 	{
 		code: SharedCA, severity: Error, scope: ScopeMember,
-		message: "the peer port of {member} trusts {detail}, so a client can act as a peer",
+		message: "the peer port of {member} trusts {detail}, so a client certificate for a " +
+			"member's host can act as a peer",
 		remedy: "set --peer-trusted-ca-file to a CA that signs only members, or set " +
 			"--peer-cert-allowed-cn",
 	},

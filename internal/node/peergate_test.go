@@ -1,0 +1,207 @@
+package node
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/net/http2"
+
+	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/logical"
+	"github.com/kvorum/kvorum/internal/testutil/certtest"
+	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/tlsconfig"
+)
+
+// secureCluster has members whose two ports trust one CA. They all run on 127.0.0.1.
+type secureCluster struct {
+	t              *testing.T
+	ca             *certtest.Authority
+	nodes          []*Node
+	pairs          []certtest.Pair
+	clients, peers []string // addresses
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
+// startSecureCluster returns once all members are ready. tune may change each configuration.
+func startSecureCluster(t *testing.T, size int, tune func(*secureCluster, *Config)) *secureCluster {
+	s := &secureCluster{t: t, ca: certtest.NewAuthority(t, t.TempDir(), "ca")}
+	configs, initial := make([]Config, size), make(map[string][]string)
+	for i := range configs {
+		c, name := &configs[i], fmt.Sprint("m", i)
+		client := must(net.Listen("tcp", "127.0.0.1:0"))
+		peer := must(net.Listen("tcp", "127.0.0.1:0"))
+		own := s.ca.Issue(name, name, "127.0.0.1")
+		s.pairs = append(s.pairs, own)
+		s.clients = append(s.clients, client.Addr().String())
+		s.peers = append(s.peers, peer.Addr().String())
+		initial[name] = []string{"https://" + s.peers[i]}
+		c.ClientListeners, c.PeerListeners = []net.Listener{client}, []net.Listener{peer}
+		c.ClientTLS.Options, c.PeerTLS.Options = s.options(own), s.options(own)
+		c.Server.Name, c.Server.DataDir, c.Server.InitialCluster = name, t.TempDir(), initial
+		c.Server.Tuning.BcryptCost, c.Entry.AskMax = 4, time.Millisecond
+		tune(s, c)
+	}
+	for _, c := range configs {
+		n := must(Open(t.Context(), c))
+		t.Cleanup(func() { _ = n.Close() })
+		s.nodes = append(s.nodes, n)
+	}
+	for _, n := range s.nodes {
+		<-n.Ready()
+	}
+	return s
+}
+
+func (s *secureCluster) options(p certtest.Pair) tlsconfig.Options {
+	return tlsconfig.Options{CertFile: p.Cert, KeyFile: p.Key, TrustedCAFile: s.ca.File}
+}
+
+// connect opens an HTTP/2 connection after sending mark. It returns nil if the server closes it.
+func (s *secureCluster) connect(p certtest.Pair, address, mark string) net.Conn {
+	raw := must(net.Dial("tcp", address))
+	s.t.Cleanup(func() { _ = raw.Close() })
+	must(io.WriteString(raw, mark))
+	cfg := must(s.options(p).Client())()
+	cfg.ServerName, cfg.NextProtos = "127.0.0.1", []string{"h2"}
+	conn := tls.Client(raw, cfg)
+	_, _ = io.WriteString(conn, http2.ClientPreface) // responds reports a failure
+	_ = http2.NewFramer(conn, nil).WriteSettings()
+	if !responds(conn) {
+		return nil
+	}
+	return conn
+}
+
+// responds reports whether an HTTP/2 server acknowledges a ping.
+func responds(conn net.Conn) bool {
+	framer := http2.NewFramer(conn, conn)
+	_ = framer.WritePing(false, [8]byte{}) // the read fails too
+	for {
+		frame, err := framer.ReadFrame()
+		if _, isPing := frame.(*http2.PingFrame); isPing || err != nil {
+			return err == nil
+		}
+	}
+}
+
+// status returns the status of an HTTP request to the first member's peer port.
+func (s *secureCluster) status(p certtest.Pair, method, path string) int {
+	transport := &http.Transport{TLSClientConfig: must(s.options(p).Client())()}
+	defer transport.CloseIdleConnections()
+	request := must(http.NewRequest(method, "https://"+s.peers[0]+path, nil))
+	resp := must(transport.RoundTrip(request))
+	defer resp.Body.Close()
+	return resp.StatusCode
+}
+
+func (s *secureCluster) enableAuth() {
+	ctx, accounts := auth.Internal(s.t.Context()), s.nodes[0].member.Accounts
+	must(accounts.UserAdd(ctx, &pb.AuthUserAddRequest{Name: auth.Root, Password: "p"}))
+	grant := &pb.AuthUserGrantRoleRequest{User: auth.Root, Role: auth.Root}
+	must(accounts.UserGrantRole(ctx, grant))
+	must(accounts.AuthEnable(ctx, new(pb.AuthEnableRequest)))
+}
+
+func (s *secureCluster) await(what string, holds func() bool) {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
+	defer cancel()
+	for !holds() {
+		if !retry.For(ctx, 10*time.Millisecond) {
+			s.t.Fatal("timed out until", what)
+		}
+	}
+}
+
+func TestPeerPortRejectsClientsOfTheSameCA(t *testing.T) {
+	t.Parallel()
+	s := startSecureCluster(t, 1, func(*secureCluster, *Config) {})
+	alice, joiner := s.ca.Issue("alice", "alice"), s.ca.Issue("joiner", "joiner", "localhost")
+	bob := s.ca.IssueWith(func(c *x509.Certificate) {
+		c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
+	}, "bob", "m0", "bob.test")
+	early := s.connect(alice, s.peers[0], "")
+	if early == nil || s.status(alice, "GET", "/members") != http.StatusOK {
+		t.Fatal("without authentication, the peer port must admit every certificate")
+	}
+	s.enableAuth()
+	if responds(early) {
+		t.Error("a client keeps its connection from before authentication")
+	}
+	for _, c := range []struct {
+		certtest.Pair
+		discovers, replicates bool
+	}{{alice, false, false}, {bob, false, false}, {joiner, true, false}, {s.pairs[0], true, true}} {
+		if got := s.status(c.Pair, "GET", "/members"); (got == http.StatusOK) != c.discovers {
+			t.Errorf("%s: /members: %d", c.Cert, got)
+		}
+		got := s.status(c.Pair, "POST", "/autopilot")
+		if (got != http.StatusForbidden) != c.replicates {
+			t.Errorf("%s: /autopilot: %d", c.Cert, got)
+		}
+		for _, mark := range []string{"", logical.PeerMark} {
+			if got := s.connect(c.Pair, s.peers[0], mark) != nil; got != c.replicates {
+				t.Errorf("%s: admitted after %q: %t", c.Cert, mark, got)
+			}
+		}
+	}
+	must(s.nodes[0].member.Cluster.MemberAdd(auth.Internal(t.Context()), &pb.MemberAddRequest{
+		PeerURLs: []string{"https://localhost:1"}, IsLearner: true,
+	}))
+	if s.connect(joiner, s.peers[0], "") == nil {
+		t.Error("an added member is rejected")
+	}
+}
+
+func TestPeerPortAdmitsMembersThatDialWithoutAHost(t *testing.T) {
+	t.Parallel()
+	s := startSecureCluster(t, 2, func(s *secureCluster, c *Config) {
+		dialer := s.ca.Issue("dialer-"+c.Server.Name, c.Server.Name)
+		c.PeerTLS.Options.ClientCertFile, c.PeerTLS.Options.ClientKeyFile = dialer.Cert, dialer.Key
+	})
+	s.enableAuth()
+	for name, want := range map[string]bool{"m0": true, "m1": true, "alice": false, "": false} {
+		if got := s.connect(s.ca.Issue("caller", name), s.peers[0], "") != nil; got != want {
+			t.Errorf("common name %q: admitted: %t", name, got)
+		}
+	}
+}
+
+func TestPeerPortLearnsOfMembersThatItHasMissed(t *testing.T) {
+	t.Parallel()
+	s := startSecureCluster(t, 1, func(*secureCluster, *Config) {})
+	s.enableAuth()
+	list := func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/members" {
+			http.NotFound(w, r)
+			return
+		}
+		w.Header().Set("X-Etcd-Cluster-ID", idText(s.nodes[0].Local().ClusterID()))
+		fmt.Fprint(w, `[{"id":7,"name":"new","peerURLs":["https://localhost:1"]}]`)
+	}
+	peer := httptest.NewUnstartedServer(http.HandlerFunc(list))
+	peer.Listener = tls.NewListener(peer.Listener, must(s.options(s.pairs[0]).Server()))
+	peer.Start()
+	defer peer.Close()
+	gate := s.nodes[0].servers.listeners.peerGate
+	gate.add("old", []string{"https://" + peer.Listener.Addr().String()})
+	if s.connect(s.ca.Issue("new", "new", "localhost"), s.peers[0], "") == nil {
+		t.Error("a member that another member lists is rejected")
+	}
+}
