@@ -57,7 +57,7 @@ func TestAutopilotBootstrapNeedsNoEvidence(t *testing.T) {
 
 			must(t)(nil, os.Rename(volumes, volumes+".unmounted"))
 			each(func(s *served) { s.run(t) })
-			each(func(s *served) { s.log.await(t, "autopilot does not bootstrap", c.reason) })
+			each(func(s *served) { s.log.await(t, "does not bootstrap a new one", c.reason) })
 			status, _ := httpDo(t, http.MethodGet, "http://"+a.client+"/livez", "")
 			if status != http.StatusOK {
 				t.Errorf("/livez of a waiting member: %d", status)

@@ -41,10 +41,11 @@ func (s *starter) observeDiscovered(ctx context.Context, o *observation) {
 	running := slices.ContainsFunc(found, func(r bootstrap.ProbeResult) bool {
 		return r.Cluster != nil
 	})
-	if f.Allowed && o.Repairs {
-		if f.Evidence = s.observeEvidence(ctx, 0); !running {
-			s.observeOtherPods(ctx, f, found)
-		}
+	if f.Allowed {
+		f.Evidence = s.observeEvidence(ctx, 0)
+	}
+	if f.Allowed && o.Repairs && !running {
+		s.observeOtherPods(ctx, f, found)
 	}
 	if f.Allowed && !running && (cmp.Or(f.SetAside, f.Evidence, f.Silent) != "" || s.isClaimed()) {
 		return
@@ -59,9 +60,8 @@ func (s *starter) observeDiscovered(ctx context.Context, o *observation) {
 		s.observeSlot(ctx, o, out.Running)
 		s.observeUnusedSlot(ctx, o)
 	default:
-		if s.Server.InitialCluster = out.Begin; o.Repairs {
-			f.Evidence = s.observeEvidence(ctx, s.initialClusterID())
-		}
+		s.Server.InitialCluster = out.Begin
+		f.Evidence = s.observeEvidence(ctx, s.initialClusterID())
 		if s.observeSlot(ctx, o, out.Running); o.Cluster.Slot == startup.Unused {
 			o.Cluster.Slot, o.Cluster.Err = s.founderSlot(ctx, out.Running)
 		}

@@ -172,8 +172,10 @@ func (s *starter) observeListed(ctx context.Context, o *observation) {
 			return
 		}
 	}
-	if o.Founding.Allowed && o.Repairs {
+	if o.Founding.Allowed {
 		o.Founding.Evidence = s.observeEvidence(ctx, s.initialClusterID())
+	}
+	if o.Founding.Allowed && o.Repairs { // otherwise, a majority suffices, as in etcd
 		s.polls.setEarlier(s.isClaimed() || o.Founding.Evidence != "")
 		s.observeFounders(ctx, &o.Founding, s.Server.InitialCluster)
 	}

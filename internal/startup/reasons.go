@@ -37,9 +37,9 @@ func (f Founding) await(o obstacle) Plan {
 				"cluster, move "+f.SetAside+" out of the data directory")
 	case localEvidence:
 		return wait("the data directory is empty, but there may be an earlier cluster, so "+
-			"autopilot does not bootstrap a new one ("+f.Evidence+")",
+			"the member does not bootstrap a new one ("+f.Evidence+")",
 			"mount the data volume or restore a backup, and restart the member; to bootstrap a "+
-				"new cluster, remove the cause or start once with --autopilot=false")
+				"new cluster, remove the cause, or give the cluster its own --archive or --witness")
 	case peerEvidence:
 		return wait("the data directory is empty, but according to "+f.Earlier+", the cluster may "+
 			"have run before", autopilotQuorumRemedy)
