@@ -487,7 +487,8 @@ func TestBackupIsAuthorized(t *testing.T) {
 }
 
 func TestEmptyArchiveKey(t *testing.T) {
-	location := "--archive=" + t.TempDir()
+	dir := t.TempDir()
+	location := "--archive=" + dir
 	synctest.Test(t, func(t *testing.T) {
 		d := disaster{newGroup(t)}
 		parse := func(args ...string) host.Config {
@@ -501,8 +502,26 @@ func TestEmptyArchiveKey(t *testing.T) {
 		d.wantError("a", parse(location), "--archive-key is empty")
 		d.mustOpen("a", parse())
 		d.closeMembers("a")
-		d.mustOpen("a", parse(location)) // a member with data only warns
+		// A member with data serves, but writes no backup.
+		a := d.mustOpen("a", parse(location))
+		synctest.Wait()
+		problem := a.Archive().Status().Problem
+		if files, _ := os.ReadDir(dir); len(files) > 0 || !strings.Contains(problem, "is empty") {
+			t.Errorf("the archive has %v, and the problem %q", files, problem)
+		}
 	})
+}
+
+func TestAmbiguousLocationsAreRejected(t *testing.T) {
+	for _, arg := range []string{"--archive=bucket/prefix", "--archive=", "--witness=bucket"} {
+		cfg, flags := new(host.Config), flag.NewFlagSet("", flag.ContinueOnError)
+		flags.SetOutput(io.Discard)
+		cfg.AddArchiveFlags(flags, nil)
+		cfg.AddWitnessFlag(flags, nil)
+		if flags.Parse([]string{arg}) == nil {
+			t.Errorf("%s was accepted", arg)
+		}
+	}
 }
 
 func TestArchiveFlagsAndMetrics(t *testing.T) {
@@ -517,7 +536,7 @@ func TestArchiveFlagsAndMetrics(t *testing.T) {
 			return *cfg
 		}
 		d.wantError("a", parse("--archive", "s3://bucket/prefix"), "only directories")
-		d.wantError("a", parse("--archive", "data/a/backup"), "inside the data directory")
+		d.wantError("a", parse("--archive", "./data/a/backup"), "inside the data directory")
 		d.wantError("a", parse("--archive-all-days", "1"), "require --archive")
 		a := d.mustOpen("a", parse("--raft_bootstrap", "--archive", dir, "--archive-all-days", "1"))
 		d.must(a.Archive().Wait(within(t), d.add("a", 1)))

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/raft/backupflags"
 	"github.com/kvorum/kvorum/internal/util/secret"
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -54,8 +55,9 @@ func (c *Config) AddArchiveFlags(
 		fs.Var(&f.keyFile, "archive-key",
 			"key `file` from age-keygen with which the archive is encrypted")
 	}
-	fs.StringVar(&f.location, "archive", "",
-		"`location` of the continuous backup: "+forms+"; use the same value on all members")
+	fs.Func("archive",
+		"`location` of the continuous backup: "+forms+"; use the same value on all members",
+		locationFlag(&f.location))
 	for i, flag := range []struct{ name, keeps string }{
 		{"archive-all-days", "every point in time (default 7)"},
 		{"archive-daily-days", "one snapshot per day (default 31)"},
@@ -79,6 +81,14 @@ func (c *Config) AddArchiveFlags(
 			c.RestorePoint, err = parsePoint(text)
 			return err
 		})
+}
+
+// locationFlag returns the parser of --archive or --witness.
+func locationFlag(into *string) func(string) error {
+	return func(text string) error {
+		*into = text
+		return backupflags.CheckLocation(text)
+	}
 }
 
 func parsePoint(text string) (archive.Point, error) {
@@ -113,10 +123,10 @@ func (c *Config) applyArchiveFlags(restored bool) (err error) {
 	keyFile, keyErr := f.keyFile.Get()
 	if keyErr != nil && f.location != "" {
 		keyErr = fmt.Errorf("--archive-key %w: specify the key file, or omit the flag", keyErr)
-		if !restored { // an upgrade must not stop a member that has data
+		if !restored { // a group may need the vote of a member that has data
 			return keyErr
 		}
-		c.Logger.Warn("the archive is not encrypted", "error", keyErr)
+		c.Logger.Warn("this member writes no backup", "error", keyErr)
 	}
 	if keyFile != "" && f.location == "" && f.restore == "" {
 		return errors.New("--archive-key requires --archive: set it to the backup location")
@@ -134,6 +144,9 @@ func (c *Config) applyArchiveFlags(restored bool) (err error) {
 	if f.location != "" {
 		if cfg.Store, err = f.open(f.location, keyFile, true); err != nil {
 			return fmt.Errorf("--archive: %w", err)
+		}
+		if keyErr != nil {
+			cfg.Store = backupflags.Disabled(cfg.Store, keyErr)
 		}
 		if data, err := filepath.Abs(filepath.Join(c.DataDir, c.ID)); err == nil {
 			if rest, err := filepath.Rel(data, cfg.Store.String()); err == nil &&

@@ -32,8 +32,8 @@ var ErrWitnessRejected = witnessctl.ErrRejected
 // AddWitnessFlag sets WitnessProvider and defines --witness, which sets Witness.
 func (c *Config) AddWitnessFlag(fs *flag.FlagSet, provider WitnessProvider) {
 	c.WitnessProvider = provider
-	fs.StringVar(&c.Witness, "witness", c.Witness, "`location` of a witness that breaks ties "+
-		"between two or four voters: a shared directory or s3://BUCKET/PREFIX")
+	fs.Func("witness", "`location` of a witness that breaks ties between two or four voters: a "+
+		"shared directory or s3://BUCKET/PREFIX", locationFlag(&c.Witness))
 }
 
 func (c *Config) resolveWitness() (err error) {
