@@ -25,8 +25,10 @@ func TestCheckProduction(t *testing.T) {
 
 	// Both faults are those of a member whose status is healthy.
 	c.mustRun("b", `cp /etc/kvorum/kvorum.yaml saved.yaml
-		printf '%s\n' 'archive: /mnt/not-mounted' 'crl-file: revoked.pem' >>/etc/kvorum/kvorum.yaml
+		echo 'archive: /mnt/not-mounted' >>/etc/kvorum/kvorum.yaml
 		systemctl restart kvorum`)
+	fails("backup_failing")
+	c.mustRun("b", `echo 'strict-auth: true' >>/etc/kvorum/kvorum.yaml`) // awaits a restart
 	fails("security_setting_ignored backup_failing")
 	c.mustRun("b", `grep 'a test failed: .* is empty on this member' report
 		cp saved.yaml /etc/kvorum/kvorum.yaml

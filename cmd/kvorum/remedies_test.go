@@ -174,6 +174,7 @@ func (c *securedCluster) checkRestart() {
 	original, err := os.ReadFile(file)
 	must(t)(nil, err)
 	for line, want := range map[string]string{
+		"archiv: ./backup":                                   "did you mean archive?",
 		"election-timeout: 1":                                "--election-timeout",
 		"audit-log: missing/audit":                           "--audit-log",
 		"log-outputs: [missing/log]":                         "--log-outputs",
@@ -194,12 +195,16 @@ func (c *securedCluster) checkRestart() {
 	plaintext := "advertise-client-urls: " + own + "\nlisten-client-urls: http" + own[len("https"):]
 	for _, edit := range [][2]string{
 		{fmt.Sprintf("data-dir: %q", c.path("n0")), "the data of member n0, not n1"},
-		{"archiv: backup", "(key: archiv, line: "},
+		{"zoone: a", "(key: zoone, line: "},
 		{"force-new-cluster: true", "removes all other members"},
 		{"advertise-client-urls: " + strings.Replace(own, ".1:", ".2:", 1), "would reject"},
 		{plaintext, "no listener has the scheme and port of " + own},
 	} {
-		certtest.Replace(t, file, []byte(string(original)+edit[0]))
+		text := string(original)
+		if edit[0] == plaintext { // a duplicate key must not turn TLS off
+			text = strings.Replace(text, "listen-client-urls:", "#", 1)
+		}
+		certtest.Replace(t, file, []byte(text+edit[0]))
 		expect(t, 0, []string{"check", "config", file}, edit[1])
 	}
 	awaitResult(t, 1, c.as("root", "status --can-stop=n1"), "would have no listener")

@@ -73,8 +73,8 @@ type Config struct {
 	Entry Entry
 	// HasPeers is set if the flags refer to other members, even if Entry is ignored.
 	HasPeers bool
-	// Marker is a file outside the data volume, or empty. With Server.Autopilot, a member creates
-	// it once it has data, and never bootstraps a cluster while it exists.
+	// Marker is a file outside the data volume, or empty. A member creates it once it has data, and
+	// never bootstraps a cluster while it exists.
 	Marker string
 
 	// Set is the Kubernetes StatefulSet whose pods are the members, or nil. A member whose pod is
@@ -138,6 +138,8 @@ type Entry struct {
 	AutoJoin bool
 	// Snapshot is a file with the initial data of a cluster that the member bootstraps, or empty.
 	Snapshot string
+	// BootstrapErr, if set, is the reason why the member must not bootstrap a new cluster.
+	BootstrapErr error
 	// ListsRemoved is set if Server.InitialCluster may include members that have been removed.
 	ListsRemoved bool
 	// Expect is the number of members that must discover each other through Source before they

@@ -179,11 +179,27 @@ func (e joiner) queryFounder(ctx context.Context, urls []string) (used, responde
 	return false, false
 }
 
+// checkMarker returns an error if writeMarker would fail.
+func (c *Config) checkMarker() error {
+	if c.Marker == "" {
+		return nil
+	}
+	fs := c.Server.FS
+	exists, err := durable.Exists(fs, c.Marker)
+	if err == nil && !exists {
+		err = datadir.CheckCreate(fs, fs.PathDir(c.Marker))
+	}
+	if err != nil {
+		return fmt.Errorf("--autopilot-marker: %w: choose a writable path", err)
+	}
+	return nil
+}
+
 // writeMarker creates Config.Marker for a member that has data. A member without the marker would
 // be unprotected, so a failure prevents the start.
 func (c *Config) writeMarker(cluster uint64) error {
 	s := &c.Server
-	if c.Marker == "" || !s.Autopilot {
+	if c.Marker == "" {
 		return nil
 	}
 	exists, err := durable.Exists(s.FS, c.Marker)

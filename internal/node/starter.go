@@ -155,6 +155,10 @@ func (s *starter) execute(
 	if isNew && !replacesLost && s.RootPasswordErr != nil {
 		return member, s.RootPasswordErr
 	}
+	// An initial member that starts late only joins the cluster that the others have bootstrapped.
+	if plan.Action == startup.Bootstrap && !seen.Cluster.Quorum && s.Entry.BootstrapErr != nil {
+		return member, s.Entry.BootstrapErr
+	}
 	if isNew && s.HasPeers && s.HTTP.Embedded && len(s.PeerListeners) == 0 {
 		return member, errors.New("the configuration names other members, but they cannot reach " +
 			"this one: set Config.PeerListeners")

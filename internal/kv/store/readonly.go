@@ -64,6 +64,21 @@ func ReadMembers(opts Options) ([]Member, error) {
 	return members, db.Close()
 }
 
+// ReadAuthEnabled reports whether authentication is enabled in the files of a database, and the
+// index of the last entry that they reflect. It changes no file.
+func ReadAuthEnabled(opts Options) (enabled bool, applied group.Index, err error) {
+	db, err := opts.withDefaults().openReadOnly()
+	if err != nil {
+		return false, 0, err
+	}
+	g := &generation{db: db}
+	pos, err := g.loadMetadata()
+	if err != nil {
+		return false, 0, errors.Join(err, db.Close())
+	}
+	return g.auth.current.Load().Table().Enabled, pos.Index, db.Close()
+}
+
 // asReadOnly returns options with which no file can change, even by mistake.
 func (o Options) asReadOnly() Options {
 	o.FS = readOnlyFS{o.FS}

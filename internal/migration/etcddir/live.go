@@ -38,7 +38,7 @@ func CheckLive(fs vfs.FS, path, wal string) (log *Log, err error) {
 		err = d.checkV2()
 	}
 	if err == nil {
-		err = d.checkLiveDatabase()
+		err = d.readLiveDatabase((*etcdsnap.Reader).CheckContents)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("data directory %s: %w", path, err)
@@ -46,15 +46,28 @@ func CheckLive(fs vfs.FS, path, wal string) (log *Log, err error) {
 	return d.Log, nil
 }
 
-// checkLiveDatabase trusts a result only if no transaction committed during the read, because
+// HasAuth reports whether authentication is enabled in the database of a directory on which etcd
+// may be running.
+func HasAuth(fs vfs.FS, path string) (enabled bool, err error) {
+	d := &Directory{Path: path, fs: fs}
+	defer d.Close()
+	err = d.readLiveDatabase(func(database *etcdsnap.Reader) error {
+		auth, err := database.Auth()
+		enabled = auth != nil && auth.Enabled
+		return err
+	})
+	return enabled, err
+}
+
+// readLiveDatabase trusts a result only if no transaction committed during the read, because
 // bbolt reuses the pages of a transaction once the next one has committed.
-func (d *Directory) checkLiveDatabase() error {
+func (d *Directory) readLiveDatabase(read func(*etcdsnap.Reader) error) error {
 	path := databasePath(d.fs, d.Path)
 	for range maxLiveDatabaseReads {
 		d.Database = nil
 		_, err := d.openDatabase(path)
 		if err == nil {
-			err = d.Database.CheckContents()
+			err = read(d.Database)
 		}
 		before := d.Database
 		d.Database = nil

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/raft/backupflags"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/archive/place"
@@ -28,9 +29,8 @@ func (s *builder) addArchive() error {
 	if err != nil {
 		return usage.Errorf("--archive: %w", err)
 	}
-	if !strings.Contains(text, "://") && !filepath.IsAbs(text) && !strings.HasPrefix(text, ".") {
-		s.flags.Warn("--archive is a relative path, so backups go to a local directory; for a "+
-			"bucket, write s3://BUCKET/PREFIX", "directory", store.String())
+	if err := backupflags.CheckLocation(text); err != nil && !s.forCommand {
+		return usage.Errorf("--archive: %w", err)
 	}
 	if isWithinOrTimeout(store.String(), s.Server.DataDir) {
 		return usage.Errorf("--archive %s is inside the data directory and would be lost with "+

@@ -21,7 +21,12 @@ func (s *builder) addAutopilot() error {
 	if f.Bool("autopilot-if-new") && !f.Given("autopilot") {
 		s.Server.Autopilot, s.Server.AutopilotIfNew = true, true
 	}
-	if s.Marker != "" && s.Server.Autopilot && isWithinOrTimeout(s.Marker, s.Server.DataDir) {
+	// The systemd unit always has the variable, and the packages conclude from the file that
+	// autopilot was on.
+	if !s.Server.Autopilot && !f.GivenHere("autopilot-marker") {
+		s.Marker = ""
+	}
+	if s.Marker != "" && isWithinOrTimeout(s.Marker, s.Server.DataDir) {
 		return usage.Errorf("--autopilot-marker %s is inside the data directory and would be "+
 			"lost with it: choose a path on another disk", s.Marker)
 	}

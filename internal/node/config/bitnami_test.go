@@ -2,25 +2,54 @@ package config
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 )
 
-func TestBitnamiVariablesWarn(t *testing.T) {
-	for variable, want := range map[string]string{
-		"ETCD_ROOT_PASSWORD=hunter2":    "open to every client",
-		"ETCD_ROOT_PASSWORD_FILE=/p":    "KVORUM_INITIAL_ROOT_PASSWORD",
-		"ETCD_START_FROM_SNAPSHOT=Yes":  "no snapshot is restored",
-		"ETCD_DISASTER_RECOVERY=no":     "unrecognized",
-		"ETCD_CFG_CLIENT_CERT_AUTH=yes": "set ETCD_CLIENT_CERT_AUTH",
-	} {
-		c, err := Load(Input{Dialect: Etcd, Environment: []string{variable}})
-		if err != nil {
+func TestBitnamiPassword(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for name, content := range map[string]string{"secret": "hunter2\n", "empty": "", "f": "{}"} {
+		if err := os.WriteFile(name, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		got := fmt.Sprint(c.Notices)
-		if !strings.Contains(got, want) || strings.Contains(got, "hunter2") {
-			t.Errorf("%s: got %s, want %q", variable, got, want)
+	}
+	for env, want := range map[string]string{
+		"ETCD_ROOT_PASSWORD=hunter2":                                "hunter2",
+		"ETCD_ROOT_PASSWORD=hunter2 ETCD_CONFIG_FILE=f":             "hunter2",
+		"ETCD_ROOT_PASSWORD=x ETCD_ROOT_PASSWORD_FILE=secret":       "hunter2",
+		"ETCD_ROOT_PASSWORD=x KVORUM_INITIAL_ROOT_PASSWORD=hunter2": "hunter2",
+		"ETCD_ROOT_PASSWORD= ALLOW_NONE_AUTHENTICATION=yes":         "",
+		"ETCD_ROOT_PASSWORD=":                                       "error",
+		"ALLOW_NONE_AUTHENTICATION=no":                              "error",
+		"ETCD_ROOT_PASSWORD_FILE=empty":                             "error",
+		"ETCD_ROOT_PASSWORD_FILE=missing":                           "error",
+	} {
+		got := "error"
+		if flags, err := Load(Input{Dialect: Etcd, Environment: strings.Fields(env)}); err == nil {
+			if cfg, err := NodeConfig(flags); err == nil {
+				got = cfg.RootPassword
+			}
+			if log := fmt.Sprint(flags.Notices, flags.Redacted()); strings.Contains(log, "hunter2") {
+				t.Errorf("%s: the password is logged: %s", env, log)
+			}
+		}
+		if got != want {
+			t.Errorf("%s: got %q, want %q", env, got, want)
+		}
+	}
+}
+
+func TestBitnamiRestorePreventsAnEmptyCluster(t *testing.T) {
+	for env, want := range map[string]bool{
+		"ETCD_START_FROM_SNAPSHOT=Yes":                            true,
+		"ETCD_DISASTER_RECOVERY=1":                                true,
+		"ETCD_START_FROM_SNAPSHOT=no ETCD_DISASTER_RECOVERY=":     false,
+		"ETCD_START_FROM_SNAPSHOT=yes KVORUM_INITIAL_SNAPSHOT=db": false,
+	} {
+		cfg, err := sources{env: env}.load(t)
+		if err != nil || (cfg.Entry.BootstrapErr != nil) != want {
+			t.Errorf("%s: got %+v, %v", env, cfg, err)
 		}
 	}
 }

@@ -39,6 +39,9 @@ func (s *settings) readArguments(args []string) error {
 			name = "help"
 		}
 		old = ""
+		if name == "config" && hasText && !isOff(text) { // etcd would run without that file
+			return fmt.Errorf("unknown flag --config, did you mean --config-file %s?", text)
+		}
 		if ignored[name] {
 			old = name
 			s.notices = append(s.notices, Notice{
@@ -51,7 +54,7 @@ func (s *settings) readArguments(args []string) error {
 			switch {
 			case s.isSwitch(name):
 				text = "true"
-			case s.exists(name) && len(args) == 0:
+			case s.exists(name) && (len(args) == 0 || s.isFlag(args[0])):
 				return fmt.Errorf("flag requires a value: --%s", name)
 			case s.exists(name):
 				text, args = args[0], args[1:]
@@ -75,6 +78,13 @@ func flagName(arg string) (string, bool) {
 	}
 	name = strings.TrimPrefix(name, "-")
 	return name, name != "" && name[0] != '-' && name[0] != '='
+}
+
+// isFlag reports whether an argument is a known flag. In the place of a value, it shows that the
+// shell has dropped an empty variable.
+func (s *settings) isFlag(arg string) bool {
+	name, _, _ := strings.Cut(arg, "=")
+	return strings.HasPrefix(name, "--") && s.exists(name[len("--"):])
 }
 
 func (s *settings) exists(name string) bool {

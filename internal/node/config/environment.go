@@ -4,86 +4,78 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // ignoredVariables have etcd's prefix but are not flags. They cause no warning.
-var ignoredVariables = []string{"ETCD_VERIFY", "ETCD_UNSUPPORTED_ARCH"}
-
-// readEnvironment sets flags from environment variables, except for flags that were given on the
-// command line.
-func (s *settings) readEnvironment(environment []string) error {
-	return s.eachVariable(environment, s.setFromVariable)
-}
+var ignoredVariables = slices.Concat(bitnamiRestores, []string{
+	"ETCD_VERIFY", "ETCD_UNSUPPORTED_ARCH", bitnamiPassword, bitnamiPasswordFile,
+	"ETCD_CONF_FILE", // Bitnami's image sets it even if the file does not exist
+})
 
 // eachVariable calls f for every nonempty variable that names a flag, in order of
 // precedence, and warns about unrecognized variables.
-func (s *settings) eachVariable(
-	environment []string, f func(variable, name, text string) error,
-) error {
-	environment = slices.Sorted(slices.Values(environment))
+func (s *settings) eachVariable(in Input, f func(variable, name, text string) error) error {
+	environment := slices.Sorted(slices.Values(in.Environment))
 	for _, prefix := range []string{ownPrefix, etcdPrefix} {
 		for _, e := range environment {
 			variable, text, _ := strings.Cut(e, "=")
 			rest, ok := strings.CutPrefix(variable, prefix)
-			name := strings.ToLower(strings.ReplaceAll(rest, "_", "-"))
-			if f := Lookup(name); f != nil && slices.Contains(f.Variables(), variable) {
-				s.mentioned = append(s.mentioned, name)
-			}
-			if !ok || text == "" || slices.Contains(ignoredVariables, variable) {
+			if !ok || slices.Contains(ignoredVariables, variable) {
 				continue
 			}
+			name := flagOfVariable(rest)
+			flag := Lookup(name)
+			known := s.exists(name) && name != "version" && name != "help" &&
+				(prefix == ownPrefix || flag == nil || !flag.NoEtcdVariable)
 			switch {
-			case s.warnOfBitnami(variable, text):
-			case prefix == etcdPrefix && Lookup(name) != nil && Lookup(name).NoEtcdVariable:
-				s.warn("unrecognized environment variable", "environment-variable", variable)
-			case s.exists(name) && name != "version" && name != "help":
+			case text == "":
+				// Environment files for etcd list its unused variables with empty values.
+				if known && flag != nil && (prefix == ownPrefix || flag.Group == Own) {
+					s.noteEmpty(name, variable)
+				}
+			case known:
 				if err := f(variable, name, text); err != nil {
 					return err
 				}
-			case prefix == etcdPrefix:
-				s.unknown = append(s.unknown,
-					unknownSetting{name, text, "the variable " + variable})
-				s.warn("unrecognized environment variable", "environment-variable", variable)
+			case strings.HasPrefix(variable, bitnamiFlagPrefix):
+				s.ignoreBitnamiFlag(variable, text)
 			default:
-				if suggestion := misspelled(name); suggestion != nil {
-					s.noteUnapplied(suggestion.Name, "the variable", variable, "is unknown")
-					s.warn("unrecognized environment variable", "environment-variable", variable,
-						"nearest", suggestion.Variables()[0])
-				}
+				s.ignoreUnknownVariable(variable, intendedFlag("", name), text)
 			}
 		}
 	}
-	return nil
+	return s.readBitnamiPassword(in, f)
 }
 
-// misspelled returns the flag that an unknown KVORUM_ variable was probably meant to set,
-// or nil. Other commands have variables too, such as KVORUM_ENDPOINTS, and Kubernetes
-// defines KVORUM_PORT and others for a service named kvorum.
-func misspelled(name string) *Flag {
-	for i := range table {
-		if f := &table[i]; f.Group != Program && textutil.Distance(name, f.Name) <= len(name)/4 {
-			return f
+// flagOfVariable converts the part of a variable after its prefix to the form of a flag.
+func flagOfVariable(rest string) string {
+	return strings.ToLower(strings.ReplaceAll(rest, "_", "-"))
+}
+
+// ignoreUnknownVariable reports a variable that sets no flag. intended may be nil. Other commands
+// have variables too, such as KVORUM_ENDPOINTS, and Kubernetes defines KVORUM_PORT and others for a
+// service named kvorum, so only the similarity to a flag indicates a mistake.
+func (s *settings) ignoreUnknownVariable(variable string, intended *Flag, text string) {
+	const message = "unrecognized environment variable"
+	if intended == nil {
+		if strings.HasPrefix(variable, etcdPrefix) {
+			s.warn(message, "environment-variable", variable)
 		}
+		return
 	}
-	for i := range table {
-		if f := &table[i]; f.Group == Own && strings.HasPrefix(name, f.Name+"-") {
-			return f
-		}
-	}
-	return nil
+	nearest := intended.Variables()[0]
+	s.warn(message, "environment-variable", variable, "nearest", nearest)
+	s.unapplied = append(s.unapplied, unappliedSetting{
+		flag: intended, text: text,
+		problem: fmt.Sprintf("the variable %s is unknown (did you mean %s?)", variable, nearest),
+	})
 }
 
 // ignoreVariable reports a variable that a flag or another variable overrides.
 func (s *settings) ignoreVariable(variable, name, text string) {
 	s.warn("environment variable is ignored because a flag or another variable overrides it",
 		"environment-variable", variable, "flag", name)
-	f, used := Lookup(canonical(name)), s.find(canonical(name))
-	// No protection is lost with a variable that repeats the default or the value in use.
-	if f != nil && used != nil && !f.isSame(text, f.Default) && !f.isSame(text, used.text) {
-		s.noteUnapplied(f.Name, "a flag or another variable overrides", variable)
-	}
+	s.noteReplaced(name, text, "a flag or another variable overrides "+variable)
 }
 
 func (s *settings) setFromVariable(variable, name, text string) error {

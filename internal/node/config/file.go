@@ -2,6 +2,7 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -9,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
@@ -60,9 +60,6 @@ var blocks = map[string]map[string]string{
 
 // readFile reads a configuration file.
 func (s *settings) readFile(path string, read func(string) ([]byte, error)) error {
-	if read == nil {
-		read = readWithLimit
-	}
 	data, err := read(path)
 	if err != nil {
 		return fmt.Errorf("read the configuration file: %w", err)
@@ -92,13 +89,27 @@ func (s *settings) readYAML(data []byte) error {
 	} else if err != nil {
 		return fmt.Errorf("invalid YAML: %w", err)
 	}
-	if err := decoder.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		s.warn("the configuration file has more than one YAML document; using only the first")
-	}
+	s.ignoreDocuments(decoder)
 	if len(document.Content) != 1 {
 		return nil
 	}
-	return s.eachPair(document.Content[0], "the file", s.setFromKey)
+	return s.eachPair(document.Content[0], "", s.setFromKey)
+}
+
+// ignoreDocuments reports the YAML documents after the first, which etcd does not read.
+func (s *settings) ignoreDocuments(decoder *yaml.Decoder) {
+	var document yaml.Node
+	err := decoder.Decode(&document)
+	if !errors.Is(err, io.EOF) {
+		s.warn("the configuration file has more than one YAML document; using only the first")
+	}
+	for err == nil {
+		for _, node := range document.Content {
+			s.noteIgnored("", node, "is not in the first YAML document", false)
+		}
+		document = yaml.Node{}
+		err = decoder.Decode(&document)
+	}
 }
 
 // pair is an entry of a YAML mapping.
@@ -109,11 +120,12 @@ type pair struct {
 }
 
 // eachPair calls f once for every key of a mapping. Blocks come last, so that their keys,
-// which etcd reads, override top-level keys for the same flag, which etcd ignores.
+// which etcd reads, override top-level keys for the same flag, which etcd ignores. block is the
+// mapping's key, or "" at the top level.
 func (s *settings) eachPair(
-	node *yaml.Node, what string, f func(key string, node *yaml.Node) error,
+	node *yaml.Node, block string, f func(key string, node *yaml.Node) error,
 ) error {
-	pairs, err := s.pairsOf(node, what, make(map[*yaml.Node]bool))
+	pairs, err := s.pairsOf(node, block, make(map[*yaml.Node]bool))
 	if err != nil {
 		return lineError{err}
 	}
@@ -135,7 +147,7 @@ func (s *settings) eachPair(
 // pairsOf lists a mapping as etcd's YAML library reads it: aliases and merge keys (<<) are
 // resolved, and the last of several equal keys wins. visited stops recursive merges.
 func (s *settings) pairsOf(
-	node *yaml.Node, what string, visited map[*yaml.Node]bool,
+	node *yaml.Node, block string, visited map[*yaml.Node]bool,
 ) ([]pair, error) {
 	if node = resolved(node); isNull(node) || visited[node] {
 		return nil, nil
@@ -143,7 +155,7 @@ func (s *settings) pairsOf(
 	visited[node] = true
 	if node.Kind != yaml.MappingNode {
 		return nil, fmt.Errorf("line %d: %s: expected lines of the form key: value", node.Line,
-			what)
+			cmp.Or(block, "the file"))
 	}
 	var pairs []pair
 	var merged []*yaml.Node
@@ -162,16 +174,15 @@ func (s *settings) pairsOf(
 		case duplicate:
 			s.warn("the configuration file has a duplicate key; using the last value",
 				"key", p.key, "line", p.line)
-			if isTLSBlock(p.key) { // all of its keys are lost, not only those that are repeated
-				s.noteUnapplied(p.key, "line", strconv.Itoa(p.line), "replaces an earlier", p.key)
-			}
+			s.noteIgnored(joinKey(block, p.key), pairs[at].value,
+				fmt.Sprintf("is lost, because line %d repeats %s", p.line, p.key), true)
 			pairs[at] = p
 		default:
 			index[p.key], pairs = len(pairs), append(pairs, p)
 		}
 	}
 	for _, from := range merged {
-		more, err := s.pairsOf(from, what, visited)
+		more, err := s.pairsOf(from, block, visited)
 		if err != nil {
 			return nil, err
 		}
@@ -201,6 +212,10 @@ func isNull(node *yaml.Node) bool {
 	return node.Kind == yaml.ScalarNode && node.ShortTag() == "!!null"
 }
 
+func isEmptyScalar(node *yaml.Node) bool {
+	return isNull(node) || (node.Kind == yaml.ScalarNode && node.Value == "")
+}
+
 func (s *settings) setFromKey(key string, node *yaml.Node) error {
 	if keys, ok := blocks[key]; ok {
 		return s.eachPair(node, key, func(inner string, node *yaml.Node) error {
@@ -214,10 +229,7 @@ func (s *settings) setFromKey(key string, node *yaml.Node) error {
 			case name == "" || isNull(node):
 				return nil
 			}
-			if old := s.find(name); old != nil {
-				if text, _ := nodeText(node); yamlBool(text) != old.text {
-					s.noteUnapplied(name, key+"."+inner, "overrides", name)
-				}
+			if s.find(name) != nil {
 				s.warn("the configuration file sets a flag twice; using the value in the block",
 					"key", key+"."+inner, "line", node.Line)
 			}
@@ -235,29 +247,62 @@ func (s *settings) setFromKey(key string, node *yaml.Node) error {
 		s.ignoreKey(node, key, nearestKey(key, s.fileKeys()))
 		return nil
 	}
-	s.mentioned = append(s.mentioned, key)
+	if f := Lookup(key); f != nil && f.Group == Own && isEmptyScalar(node) {
+		s.noteEmpty(key, fmt.Sprintf("the key %s on line %d", key, node.Line))
+	}
 	if isNull(node) {
 		return nil
 	}
 	return s.setNode(key, key, node)
 }
 
-// ignoreKey warns about an unknown key. It is not an error, because etcd silently ignores such
-// keys, and files from guides and tools often contain some.
+// ignoreKey warns about an unknown key. etcd silently ignores such keys, and files from guides and
+// tools often contain some.
 func (s *settings) ignoreKey(node *yaml.Node, key, nearest string) {
-	if !isNull(node) {
-		text, err := nodeText(node)
-		if err != nil { // a block
-			text = "?"
-		}
-		s.unknown = append(s.unknown,
-			unknownSetting{key, text, fmt.Sprintf("the key %s on line %d", key, node.Line)})
+	// A key that only defines an anchor takes effect wherever the anchor is used.
+	if node.Anchor == "" || intendedFlag("", key) != nil {
+		s.noteIgnored(key, node, "is unknown", false)
 	}
 	s.notices = append(s.notices, Notice{
 		Warn: true, Message: "ignoring an unknown key in the configuration file",
 		Attributes: []any{"key", key, "line", node.Line, "nearest", nearest},
 	})
 }
+
+// noteIgnored adds the value of a key to the unapplied settings, or all values below it. It follows
+// only aliases of other values than mappings, which keeps its work linear in the size of the file.
+func (s *settings) noteIgnored(key string, node *yaml.Node, problem string, replaced bool) {
+	if node.Kind == yaml.MappingNode {
+		for i := 0; i+1 < len(node.Content); i += 2 {
+			inner := joinKey(key, strings.ToLower(node.Content[i].Value))
+			s.noteIgnored(inner, node.Content[i+1], problem, replaced)
+		}
+		return
+	}
+	if isNull(resolved(node)) {
+		return
+	}
+	text, err := nodeText(resolved(node))
+	if err != nil {
+		text = "?" // equal to no value in use
+	}
+	parts := strings.Split(key, ".")
+	block := ""
+	if len(parts) > 1 {
+		block = similarName(parts[len(parts)-2], keysOf(blocks))
+	}
+	u := unappliedSetting{
+		flag: intendedFlag(block, parts[len(parts)-1]), text: text, key: key, replaced: replaced,
+		problem: fmt.Sprintf("the key %s on line %d %s", key, node.Line, problem),
+	}
+	if u.flag != nil && key != u.flag.Name && key != fileKey(u.flag.Name) {
+		u.problem += " (did you mean " + fileKey(u.flag.Name) + "?)"
+	}
+	s.unapplied = append(s.unapplied, u)
+}
+
+// joinKey returns the full name of a key in a block, which may be "".
+func joinKey(block, key string) string { return strings.TrimPrefix(block+"."+key, ".") }
 
 func (s *settings) fileKeys() []string {
 	keys := keysOf(blocks)
@@ -305,8 +350,9 @@ func (s *settings) setNode(name, as string, node *yaml.Node) error {
 	case Bool:
 		text = yamlBool(text)
 	case Duration:
-		if nanoseconds, err := strconv.ParseInt(text, 10, 64); err == nil {
-			text = time.Duration(nanoseconds).String()
+		text, err = f.fileDuration(text)
+		if err != nil {
+			return fmt.Errorf("%s: %w", as, err)
 		}
 	case URLs:
 		if text == "" {

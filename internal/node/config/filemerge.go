@@ -8,9 +8,12 @@ import (
 
 // mergeWithFile handles the flags and variables that were given in addition to the configuration
 // file s. etcd ignores all of them, so only Kvorum's own options apply.
-func (s *settings) mergeWithFile(line *settings, environment []string) error {
+func (s *settings) mergeWithFile(line *settings, in Input) error {
+	s.unapplied = append(s.unapplied, line.unapplied...)
+	for name, as := range line.empty {
+		s.noteEmpty(name, as)
+	}
 	for _, v := range line.list {
-		s.mentioned = append(s.mentioned, v.name)
 		if err := s.setWithFile(v.name, "--"+v.as, v.text, fromCommandLine); err != nil {
 			return err
 		}
@@ -21,7 +24,7 @@ func (s *settings) mergeWithFile(line *settings, environment []string) error {
 	for _, name := range keysOf(line.removed) {
 		s.override("--"+name, name)
 	}
-	return s.eachVariable(environment, func(variable, name, text string) error {
+	return s.eachVariable(in, func(variable, name, text string) error {
 		return s.setWithFile(canonical(name), variable, text, fromEnvironment)
 	})
 }
@@ -42,20 +45,29 @@ func (s *settings) setWithFile(name, as, text string, from source) error {
 		s.ignoreVariable(as, name, text)
 		return nil
 	case old != nil && from == fromEnvironment:
-		s.noteUnapplied(name, "the configuration file overrides", as)
+		s.noteDisabled(as, name, text)
 		// Explain omits the variable, which may be meant for other commands, as in admin.env.
 		s.warn("environment variable is ignored because the configuration file overrides it",
 			"environment-variable", as, "key", fileKey(name), "path", s.path)
 		return nil
 	}
 	s.override(as, name)
+	s.noteDisabled(as, name, text)
 	return nil
+}
+
+// noteDisabled records the value of a flag or a variable that has no effect beside the file.
+func (s *settings) noteDisabled(as, name, text string) {
+	s.unapplied = append(s.unapplied, unappliedSetting{
+		flag: Lookup(name), text: text,
+		problem: fmt.Sprintf("the configuration file disables %s (its key is %s)", as,
+			fileKey(name)),
+	})
 }
 
 // override records that the configuration file disabled a flag or a variable.
 func (s *settings) override(as, name string) {
 	s.overridden = append(s.overridden, as)
-	s.noteUnapplied(name, "the configuration file disables", as)
 	s.warn("setting is ignored because a configuration file is used; set the key in the file",
 		"setting", as, "key", fileKey(name), "path", s.path)
 }

@@ -39,7 +39,8 @@ type Input struct {
 	Arguments []string
 	// Environment holds NAME=value pairs, as returned by os.Environ.
 	Environment []string
-	// ReadFile reads the configuration file. If it is nil, os.ReadFile is used with a size limit.
+	// ReadFile reads the configuration file and the password file. If it is nil, os.ReadFile is used
+	// with a size limit.
 	ReadFile func(path string) ([]byte, error)
 }
 
@@ -96,10 +97,10 @@ type Config struct {
 	removed map[string]string
 	// overridden lists the flags and variables that the configuration file disabled.
 	overridden []string
-	// mentioned includes the flags that keep their default because a source has an empty value.
-	mentioned []string
-	// unapplied describes the security settings that were ignored.
-	unapplied []string
+	// empty maps the flags that a source has left empty to their spelling there; see noteEmpty.
+	empty map[string]string
+	// unapplied holds the values that were ignored.
+	unapplied []unappliedSetting
 	// Notices are the messages to log at startup.
 	Notices []Notice
 	// Path is the path of the configuration file, if there is one.
@@ -109,6 +110,9 @@ type Config struct {
 // Load reads the command line, the environment and the configuration file. It validates each flag
 // individually; NodeConfig validates their combination.
 func Load(in Input) (*Config, error) {
+	if in.ReadFile == nil {
+		in.ReadFile = readWithLimit
+	}
 	line := &settings{dialect: in.Dialect}
 	if err := line.readArguments(in.Arguments); err != nil {
 		if errors.As(err, new(lateError)) {
@@ -123,11 +127,10 @@ func Load(in Input) (*Config, error) {
 			return nil, err
 		}
 	}
-	given.noteUnknown()
 	c := &Config{
 		dialect: in.Dialect, values: make(map[string]value), Notices: given.notices,
 		Path: given.path, removed: given.removed, overridden: given.overridden,
-		mentioned: given.mentioned, unapplied: given.unapplied, input: in,
+		empty: given.empty, unapplied: given.unapplied, input: in,
 	}
 	for i := range table {
 		c.values[table[i].Name] = value{text: table[i].Default}
@@ -167,13 +170,13 @@ func KernelTuning(arguments, environment []string) bool {
 func readRest(line *settings, in Input) (*settings, error) {
 	path := line.configPath(in.Environment)
 	if path == "" {
-		return line, line.readEnvironment(in.Environment)
+		return line, line.eachVariable(in, line.setFromVariable)
 	}
 	file := &settings{dialect: in.Dialect, path: path}
 	if err := file.readFile(path, in.ReadFile); err != nil {
 		return nil, err
 	}
-	return file, file.mergeWithFile(line, in.Environment)
+	return file, file.mergeWithFile(line, in)
 }
 
 // usageError marks an error as ErrUsage.
@@ -324,12 +327,18 @@ type settings struct {
 	gates   []oldGate
 	notices []Notice
 	path    string
-	// removed, overridden, mentioned and unapplied become the fields of Config with these names.
+	// removed, overridden, empty and unapplied become the fields of Config with these names.
 	removed    map[string]string
 	overridden []string
-	mentioned  []string
-	unapplied  []string
-	unknown    []unknownSetting
+	empty      map[string]string
+	unapplied  []unappliedSetting
+}
+
+// noteReplaced records a value that has lost against another one for the same flag.
+func (s *settings) noteReplaced(name, text, problem string) {
+	s.unapplied = append(s.unapplied, unappliedSetting{
+		flag: Lookup(canonical(name)), text: text, problem: problem, replaced: true,
+	})
 }
 
 func (s *settings) warn(message string, attributes ...any) {
@@ -418,6 +427,10 @@ func (s *settings) set(name, as, text string, from source) error {
 	if err := f.check(text); err != nil && !f.checkedWhenUsed(from) {
 		return fmt.Errorf("invalid value %q for %s: %w", text, as, err)
 	}
+	// Commas alone are what remains of a list of unset variables.
+	if len(address.Split(text)) == 0 && (from != fromFile || text != "") {
+		s.noteEmpty(name, as)
+	}
 	old := s.find(name)
 	if old == nil {
 		s.list = append(s.list, setting{name, text, from, given})
@@ -426,6 +439,7 @@ func (s *settings) set(name, as, text string, from source) error {
 	if old.as != given {
 		return bothSpellings(old.as, given, name)
 	}
+	s.noteReplaced(name, old.text, as+" overrides another value for "+name)
 	old.text = text
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 func TestNewFlagsIgnoreEtcdVariables(t *testing.T) {
 	s := &settings{}
 	var used []string
-	err := s.eachVariable([]string{"ETCD_LEARNER=x", "ETCD_ZONE=a b", "KVORUM_ZONE=a"},
+	err := s.eachVariable(Input{Environment: []string{"ETCD_LEARNER=x", "ETCD_ZONE=a b", "KVORUM_ZONE=a"}},
 		func(variable, _, _ string) error {
 			used = append(used, variable)
 			return nil

@@ -39,6 +39,9 @@ const (
 	maxElectionMillis = 50000
 	// maxLeaderPriority limits --leader-priority.
 	maxLeaderPriority = 1000
+	// maxRetentionHours limits an --auto-compaction-retention without a unit to one year. A larger
+	// number was meant as revisions or seconds.
+	maxRetentionHours = 366 * 24
 )
 
 // builder converts flags to a node.Config.
@@ -59,7 +62,8 @@ func NodeConfig(f *Config) (*node.Config, error) {
 }
 
 // CommandConfig is like NodeConfig, for a command that does not start the member. It accepts
-// invalid secrets; a command that creates a data directory must call Config.CheckSecretsOfRestore.
+// ignored and empty settings, so that they do not hold up a recovery. A command that creates a data
+// directory must call Config.CheckSecretsOfRestore.
 func CommandConfig(f *Config) (*node.Config, error) {
 	return (&builder{flags: f, forCommand: true}).build()
 }
@@ -72,7 +76,7 @@ func (s *builder) build() (*node.Config, error) {
 	if name == "" {
 		return nil, usage.Errorf("--name is empty: specify a name for this member")
 	}
-	if err := s.checkNumbers(); err != nil {
+	if err := cmp.Or(s.checkNumbers(), f.checkLimits()); err != nil {
 		return nil, err
 	}
 	if err := s.addURLs(); err != nil {
@@ -128,6 +132,12 @@ func (s *builder) build() (*node.Config, error) {
 	if err := cmp.Or(s.addAutopilot(), s.addSecrets()); err != nil {
 		return nil, err
 	}
+	if !s.forCommand {
+		if err := cmp.Or(s.checkUnapplied(), s.checkEmpty()); err != nil {
+			return nil, err
+		}
+	}
+	s.Entry.BootstrapErr = f.checkBitnamiRestore()
 	s.Entry.Existing = f.Text("initial-cluster-state") == "existing"
 	if err := s.addEntry(); err != nil {
 		return s.Config, err
@@ -308,7 +318,7 @@ func (s *builder) addSettings() error {
 	c.NoEarlyProgress = !f.Bool("watch-early-progress")
 
 	c.AuthTokenTTL = time.Duration(min(f.Number("auth-token-ttl"), math.MaxInt32)) * time.Second
-	c.BcryptCost = s.within("bcrypt-cost", 4, 31)
+	c.BcryptCost = s.within("bcrypt-cost", 4, maxBcryptCost)
 	c.ClientCertAuth = s.ClientTLS.Options.ClientCertAuth
 
 	c.CompactHashCheck = f.Gate("CompactHashCheck")
@@ -337,8 +347,11 @@ func (s *builder) addCompaction(mode, retention string) error {
 			retention)
 	case mode == "revision" && err == nil:
 		t.CompactionRevisions = number
+	case mode == "periodic" && err == nil && number > maxRetentionHours:
+		return usage.Errorf("--auto-compaction-retention %d means hours, which is more than a "+
+			"year: add a unit, or set --auto-compaction-mode revision", number)
 	case mode == "periodic" && err == nil:
-		t.CompactionPeriod = time.Duration(min(number, int64(math.MaxInt64/time.Hour))) * time.Hour
+		t.CompactionPeriod = time.Duration(number) * time.Hour
 	case mode == "periodic":
 		period, err := time.ParseDuration(retention)
 		if err != nil || period < 0 {
@@ -347,16 +360,12 @@ func (s *builder) addCompaction(mode, retention string) error {
 		}
 		t.CompactionPeriod = period
 	default:
-		// etcd interprets a duration as a number of revisions, one per nanosecond.
-		period, err := time.ParseDuration(retention)
-		if err != nil || period < 0 {
+		// etcd reads a duration as one revision per nanosecond, and so never compacts.
+		if period, err := time.ParseDuration(retention); err != nil || period != 0 {
 			return usage.Errorf("invalid --auto-compaction-retention %q: expected a number of "+
-				"revisions, because --auto-compaction-mode is %s", retention, mode)
+				"revisions, because --auto-compaction-mode is %s; for a duration, set the mode "+
+				"to periodic", retention, mode)
 		}
-		t.CompactionRevisions = int64(period)
-		s.flags.Warn("--auto-compaction-retention is a duration, but the mode is revision, so "+
-			"history is effectively never compacted; set --auto-compaction-mode periodic",
-			"value", retention, "revisions-kept", t.CompactionRevisions)
 	}
 	return nil
 }

@@ -2,11 +2,13 @@ package config
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/kvorum/kvorum/internal/node"
+	"github.com/kvorum/kvorum/internal/util/secret"
 )
 
 func TestRedacted(t *testing.T) {
@@ -65,12 +67,23 @@ func TestInvalidSecretsAreRejected(t *testing.T) {
 		if err := flags.CheckSecretsOfRestore(true, false); err != nil {
 			t.Errorf("%+v, for a restore that needs no secret: got %v", c, err)
 		}
-		flags.Notices = nil
-		withData := builder{Config: new(node.Config), flags: flags, started: true}
-		withData.Server.DataDir = "data"
-		if err := cmp.Or(withData.addArchive(), withData.addSecrets()); err != nil ||
-			(len(flags.Notices) == 0) != c.valid {
-			t.Errorf("%+v, with data: got %v and %v", c, err, flags.Notices)
-		}
+	}
+}
+
+// A member that has data keeps serving with an empty key, but its archive accepts no object.
+func TestEmptyArchiveKeyWithDataWritesNoBackup(t *testing.T) {
+	dir := t.TempDir()
+	flags, err := Load(Input{Arguments: []string{"--archive=" + dir, "--archive-key="}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	withData := builder{Config: new(node.Config), flags: flags, started: true}
+	withData.Server.DataDir = "data"
+	if err := cmp.Or(withData.addArchive(), withData.addSecrets()); err != nil {
+		t.Fatal(err)
+	}
+	err = withData.Server.Archive.Store.Create(t.Context(), "object", nil)
+	if !errors.Is(err, secret.ErrEmpty) {
+		t.Errorf("got %v", err)
 	}
 }

@@ -6,85 +6,195 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/kvorum/kvorum/internal/util/textutil"
+	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
-// securityWord matches a part of a name that suggests a security setting, whether or not it exists.
-var securityWord = regexp.MustCompile(
-	`(^|[-.])(allowed|audit|auth|ca|cert|ciphers?|crl|forbid|security|tls)([-.]|$)`)
+// etcd ignores unknown keys and variables, and all flags beside a configuration file. Many working
+// deployments have such settings, so this file rejects only those that leave a protection off.
 
-// isSecuritySetting reports whether a flag, or an unknown key that is probably meant as one,
-// restricts or records access.
-func isSecuritySetting(name string) bool {
-	if f := Lookup(name); f != nil {
-		return f.Group == Security || f.Group == Auth ||
-			f.Group == Own && securityWord.MatchString(name)
+// unappliedSetting is a value that a source has, but that the member does not use.
+type unappliedSetting struct {
+	// flag is the flag that the value was meant for. It is nil if no flag has a similar name.
+	flag *Flag
+	text string
+	// problem tells the operator where the setting is, and why it has no effect.
+	problem string
+	// key is set for an unknown key of the configuration file, and includes its block.
+	key string
+	// replaced is set if a later or a higher-ranking value for the same flag has won.
+	replaced bool
+}
+
+// securityWord matches a part of a name that suggests a security setting, whether or not it exists.
+var securityWord = regexp.MustCompile(`(^|[-_.])(allowed|audit|auth|authentication|ca|cacert|` +
+	`cert|ciphers?|crl|encrypt(ion)?|forbid|m?tls|password|security|ssl)([-_.]|$)`)
+
+// otherProtections are the protections that neither their group nor securityWord identifies.
+var otherProtections = []string{
+	"archive", "archive-key", "autopilot-marker", "config-file", "console-read-only",
+	"hold-upgrade", "max-leases", "user-rate-limits", "witness",
+}
+
+// neutralFlag matches the flags of the group Security that restrict nobody.
+var neutralFlag = regexp.MustCompile(`client-(cert|key)-file$|^tls-max-version$|-validity$`)
+
+// isProtection reports whether a flag restricts or records access, or guards against data loss.
+func (f *Flag) isProtection() bool {
+	if f.Group == Security {
+		return !neutralFlag.MatchString(f.Name)
 	}
-	if f := misspelled(name); f != nil && isSecuritySetting(f.Name) {
+	return f.Group == Auth || slices.Contains(otherProtections, f.Name) ||
+		(f.Group == Own && securityWord.MatchString(f.Name))
+}
+
+// For most protections, one value is as safe as another. These patterns match the exceptions.
+var (
+	// With a cumulative flag, two values were probably both meant to apply.
+	cumulativeFlag = regexp.MustCompile(`-crl-file$|^audit-log-reads$`)
+	// With a restricting flag, the value in use may admit more clients than the other one.
+	restrictingFlag = regexp.MustCompile(
+		`trusted-ca-file$|-allowed-|^(cipher-suites|cors|host-whitelist|user-rate-limits)$`)
+)
+
+// checkUnapplied returns an error if an ignored setting would have protected the member.
+func (s *builder) checkUnapplied() error {
+	var problems []string
+	for _, u := range s.flags.unapplied {
+		if s.flags.losesProtection(u) || s.misplacesData(u) {
+			problems = append(problems, u.problem)
+		}
+	}
+	if len(problems) == 0 {
+		return nil
+	}
+	return usage.Errorf("the member would ignore a setting that protects its data: %s: correct "+
+		"or remove the setting", strings.Join(problems, "; "))
+}
+
+// losesProtection reports whether u requests a protection that is not in force.
+func (c *Config) losesProtection(u unappliedSetting) bool {
+	f := u.flag
+	if f == nil {
+		return securityWord.MatchString(u.key) && !isOff(u.text)
+	}
+	used := c.Text(f.Name)
+	switch {
+	case f.Kind == URLs && strings.HasPrefix(f.Name, "listen-"):
+		// An unset flag selects no listener, or one that only this machine can reach.
+		return strings.Contains(u.text, "https://") && c.Given(f.Name) &&
+			strings.Contains(used, "http://") && !strings.Contains(used, "https://")
+	case !f.isProtection(), u.text == "":
+		return false
+	case f.Name == "auth-token" && u.key == "":
+		// Bitnami's chart selects JWTs even beside a file. Simple tokens protect just as well.
+		return false
+	case f.Kind == Bool:
+		return !isOff(u.text) && !c.Bool(f.Name) && !c.isImplied(f.Name)
+	case u.text == used, u.text == f.Default:
+		return false
+	case used == "", used == f.Default:
 		return true
 	}
-	return securityWord.MatchString(name)
+	return cumulativeFlag.MatchString(f.Name) ||
+		(restrictingFlag.MatchString(f.Name) && !u.replaced)
 }
 
-// noteUnapplied records why the setting with this name has no effect, if it concerns security.
-func (s *settings) noteUnapplied(name string, words ...string) {
-	if isSecuritySetting(name) {
-		s.unapplied = append(s.unapplied, strings.Join(words, " "))
-	}
-}
-
-// unknownSetting is a key or a variable that no flag has.
-type unknownSetting struct {
-	// name is the key, with its block if it has one, or the variable in the form of a flag.
-	name, text string
-	// where names it for the operator.
-	where string
-}
-
-// noteUnknown calls noteUnapplied for the unknown settings, once all known ones have been read. It
-// omits those that would change nothing. Many guides have the ca-file of etcd 2 beside
-// trusted-ca-file, or a flag's whole name in its block.
-func (s *settings) noteUnknown() {
-	for _, u := range s.unknown {
-		block, key, inBlock := strings.Cut(u.name, ".")
-		if !inBlock {
-			key = u.name
+// isImplied reports whether another flag provides the protection of a boolean one.
+func (c *Config) isImplied(name string) bool {
+	for implied, by := range map[string]string{
+		"client-cert-auth": "trusted-ca-file", "auto-tls": "cert-file",
+	} {
+		if port, found := strings.CutSuffix(name, implied); found {
+			return c.Text(port+by) != ""
 		}
-		key = obsoleteCAFile.ReplaceAllString(key, "${1}trusted-ca-file")
-		if f := Lookup(cmp.Or(blocks[block][key], key)); f != nil {
-			used := f.Default
-			if given := s.find(f.Name); given != nil {
-				used = given.text
-			}
-			if f.isSame(yamlBool(u.text), used) {
-				continue
-			}
+	}
+	return false
+}
+
+// misplacesData reports whether a new member would start in another directory or cluster than u
+// names, where it would acknowledge writes that the operator's cluster never gets.
+func (s *builder) misplacesData(u unappliedSetting) bool {
+	if u.flag == nil || u.text == "" || s.started || s.flags.Text(u.flag.Name) != u.flag.Default {
+		return false
+	}
+	switch u.flag.Name {
+	case "data-dir": // the container image names its working directory
+		return !isWithinOrTimeout(s.Server.DataDir, u.text)
+	case "initial-cluster":
+		return !s.HasPeers && strings.Contains(u.text, ",")
+	case "join", "discovery-srv", "discovery-endpoints":
+		return !s.HasPeers
+	}
+	return u.flag.Name == "initial-snapshot"
+}
+
+// isOff reports whether a value requests nothing, whatever the type of its setting is.
+func isOff(text string) bool {
+	on, err := strconv.ParseBool(yamlBool(text))
+	return text == "" || (err == nil && !on)
+}
+
+// synonyms maps the names of etcd 2 and of other programs to flags.
+var synonyms = map[string]string{
+	"ca-file": "trusted-ca-file", "client-ca-file": "trusted-ca-file",
+	"peer-ca-file": "peer-trusted-ca-file", "root-password": "initial-root-password",
+}
+
+// extraSuffix matches an ending that is often added to the name of a flag.
+var extraSuffix = regexp.MustCompile(`-(file|path|url)$`)
+
+// intendedFlag returns the flag that an unknown name was probably meant for, or nil. block is the
+// block of the configuration file that has the name, if any.
+func intendedFlag(block, name string) *Flag {
+	candidates := make(map[string]string) // from a spelling to its flag
+	for i := range table {
+		if name := table[i].Name; name != "help" && name != "version" {
+			candidates[name] = name
 		}
-		s.noteUnapplied(u.name, u.where, "is unknown")
 	}
+	for key, flag := range blocks[block] {
+		candidates[key] = flag
+	}
+	for synonym, flag := range synonyms {
+		candidates[synonym] = cmp.Or(blocks[block][flag], flag)
+	}
+	name = strings.ReplaceAll(name, "_", "-")
+	spellings := []string{name, extraSuffix.ReplaceAllString(name, "")}
+	if strings.Contains(name, "-") { // KVORUM_CERT and KVORUM_KEY belong to the client commands
+		spellings = append(spellings, name+"-file")
+	}
+	for _, spelling := range spellings {
+		if flag, found := candidates[spelling]; found {
+			return Lookup(flag)
+		}
+	}
+	return Lookup(candidates[similarName(name, keysOf(candidates))])
 }
 
-var obsoleteCAFile = regexp.MustCompile(`^(peer-)?ca-file$`)
-
-// isSame reports whether two texts are the same value of f. A boolean has several spellings.
-func (f *Flag) isSame(a, b string) bool {
-	if f.Kind != Bool {
-		return a == b
+// similarName returns the one of names that name is a misspelling of, or "".
+func similarName(name string, names []string) (similar string) {
+	letters := strings.NewReplacer("-", "", "_", "").Replace
+	name = letters(name)
+	limit := min(len(name)/4, 3)
+	for _, candidate := range names {
+		if distance := textutil.Distance(name, letters(candidate)); distance <= limit {
+			similar, limit = candidate, distance-1
+		}
 	}
-	x, _ := strconv.ParseBool(a)
-	y, _ := strconv.ParseBool(b)
-	return x == y
+	return similar
 }
 
-// UnappliedSecurity describes the security settings that a member which runs with c does not apply.
-// That includes those that have been edited in the configuration file since the start.
-func (c *Config) UnappliedSecurity() []string {
+// UnappliedSecurity describes the protections that have been edited in the configuration file since
+// a member started with c.
+func (c *Config) UnappliedSecurity() (all []string) {
 	next, err := c.Reload()
 	if next == nil || err != nil { // the startup checks report the error
-		return c.unapplied
+		return nil
 	}
-	all := slices.Clone(next.unapplied)
 	for _, name := range keysOf(c.values) {
-		if isSecuritySetting(name) && next.Text(name) != c.Text(name) {
+		if Lookup(name).isProtection() && next.Text(name) != c.Text(name) && c.Path != "" {
 			all = append(all, "the change of "+name+" in "+c.Path+" requires a restart")
 		}
 	}

@@ -1,75 +1,135 @@
 package config
 
 import (
+	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/kvorum/kvorum/internal/node"
 )
 
-func TestUnappliedSecurity(t *testing.T) {
-	const block = "client-transport-security:\n  cert-file: a\n"
-	for _, c := range []struct{ file, edit, variable, want string }{
-		{file: block + "  client-crl-file: x", want: "client-transport-security.client-crl-file"},
-		{file: "crl-file: x", want: "the key crl-file on line 1"},
-		{file: "strictauth: true", want: "the key strictauth"},
-		{file: block + block, want: "an earlier client-transport-security"},
-		{file: block + "cert-file: b", want: "overrides cert-file"},
-		{variable: "ETCD_CLIENT_CRL_FILE=x", want: "ETCD_CLIENT_CRL_FILE"},
-		{variable: "ETCD_CA_FILE=x", want: "ETCD_CA_FILE"},
-		{edit: "client-crl-file: x", want: "client-crl-file in f requires a restart"},
-		{file: block + "  ca-file: a", want: "client-transport-security.ca-file"},
-		{file: block + "  ca-file: a\n  trusted-ca-file: b", want: "security.ca-file"},
-		{file: "peer-transport-security: {ca-file: a}\ntrusted-ca-file: a", want: "ca-file"},
-		{file: "peer-transport-security: {peer-client-cert-auth: true}", want: "cert-auth"},
+// sources holds a member's command line, its environment and the content of its configuration file.
+// want is a part of the expected error, or empty if the member must start.
+type sources struct{ args, env, file, want string }
 
-		{file: block + "  ca-file: a\n  trusted-ca-file: a"},
-		{file: "peer-transport-security: {trusted-ca-file: a, ca-file: a}\npeer-ca-file: a"},
-		{file: "peer-transport-security: {peer-client-cert-auth: yes, client-cert-auth: true}"},
-		{file: "peer-transport-security: {peer-auto-tls: false}"},
-		{file: block + "  crl-file: x\n  ca-file:\ncert-file: a\nproxy: off\nautopilt: true"},
-		{file: "strict-auth: false\nstrict-auth: true\nzone: a", edit: "\nzone: b"},
-		{file: "archive-key: a", variable: "KVORUM_ARCHIVE_KEY=b"},
-		{variable: "KVORUM_CERT=root.crt"},
-		{variable: "ETCD_NAME=a"},
-	} {
-		text := c.file
-		running, err := Load(Input{
-			Arguments: []string{"--config-file=f"}, Environment: []string{c.variable},
-			ReadFile: func(string) ([]byte, error) { return []byte(text), nil },
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		text += c.edit
-		got := strings.Join(running.UnappliedSecurity(), "; ")
-		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
-			t.Errorf("%+v: got %q", c, got)
+func (s sources) load(t *testing.T) (*node.Config, error) {
+	t.Helper()
+	if s.file != "" {
+		s.args += " --config-file=f"
+	}
+	flags, err := Load(Input{
+		Arguments: strings.Fields(s.args), Environment: strings.Fields(s.env),
+		ReadFile: func(string) ([]byte, error) { return []byte(s.file), nil },
+	})
+	if err != nil {
+		return nil, err
+	}
+	return NodeConfig(flags)
+}
+
+func expectStarts(t *testing.T, cases []sources) {
+	t.Helper()
+	for _, c := range cases {
+		_, err := c.load(t)
+		if (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%+v: got %v", c, err)
 		}
 	}
 }
 
-func TestUnappliedSecurityOfOverriddenVariable(t *testing.T) {
-	for _, c := range []struct{ flags, variables, want string }{
-		{"--client-cert-auth=false", "ETCD_CLIENT_CERT_AUTH=true", "ETCD_CLIENT_CERT_AUTH"},
-		{"--client-crl-file=", "ETCD_CLIENT_CRL_FILE=a", "ETCD_CLIENT_CRL_FILE"},
-		{"", "KVORUM_PEER_CRL_FILE=a ETCD_PEER_CRL_FILE=b", "ETCD_PEER_CRL_FILE"},
-		{"--config-file=f --shared-crl-file=a", "KVORUM_SHARED_CRL_FILE=b", "SHARED_CRL_FILE"},
+const (
+	clientBlock = "client-transport-security:\n  cert-file: a\n"
+	peerBlock   = "peer-transport-security:\n  cert-file: a\n"
+)
 
-		{"--client-crl-file=a", "ETCD_CLIENT_CRL_FILE=a", ""},
-		{"--client-cert-auth", "ETCD_CLIENT_CERT_AUTH=1", ""},
-		{"--client-cert-auth", "ETCD_CLIENT_CERT_AUTH=false", ""},
-		{"--config-file=f --strict-auth", "KVORUM_STRICT_AUTH=0", ""},
-		{"--name=a", "ETCD_NAME=b", ""},
-	} {
-		running, err := Load(Input{
-			Arguments: strings.Fields(c.flags), Environment: strings.Fields(c.variables),
-			ReadFile: func(string) ([]byte, error) { return []byte("{}"), nil },
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		got := strings.Join(running.UnappliedSecurity(), "; ")
-		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
-			t.Errorf("%+v: got %q", c, got)
-		}
+func TestIgnoredProtectionPreventsTheStart(t *testing.T) {
+	expectStarts(t, []sources{
+		{file: "initial-root-pasword: x", want: "did you mean initial-root-password?"},
+		{file: "initialRootPassword: x", want: "initialrootpassword"},
+		{file: "root-password: x", want: "root-password"},
+		{file: "archive: ./a\narchive_key: k", want: "archive_key on line 2"},
+		{file: "archiv: ./a", want: "archiv on"},
+		{file: "strictauth: true", want: "the key strictauth"},
+		{file: "enable-auth: true", want: "the key enable-auth"},
+		{file: "crl-file: x", want: "the key crl-file on line 1"},
+		{file: "auth_token: jwt", want: "auth_token"},
+		{file: clientBlock + "  client_cert_auth: true", want: "client_cert_auth"},
+		{file: clientBlock + "  ca-file: a", want: "client-transport-security.ca-file"},
+		{file: clientBlock + "  ca-file: a\n  trusted-ca-file: b", want: "security.ca-file"},
+		{file: peerBlock + "  ca-file: a\ntrusted-ca-file: a", want: "ca-file"},
+		{file: peerBlock + "  peer-client-cert-auth: true", want: "cert-auth"},
+
+		{file: clientBlock + "  initial-root-password: x", want: "security.initial-root-password"},
+		{file: "etcd: {options: {archive: ./a}}", want: "etcd.options.archive"},
+		{file: "peer_transport_security: {allowed-cn: a}", want: "peer-transport-security.allowed-cn"},
+		{file: "name: a\n---\nzone: a\n---\naudit-log: a", want: "not in the first YAML document"},
+
+		{file: clientBlock + "client-transport-security: {}", want: "line 3 repeats"},
+		{file: "strict-auth: true\nstrict-auth: false", want: "line 2 repeats strict-auth"},
+		{file: "client-crl-file: a\nclient-crl-file: b", want: "repeats client-crl-file"},
+		{file: clientBlock + "  trusted-ca-file: ''\ntrusted-ca-file: a", want: "overrides"},
+		{args: "--strict-auth --strict-auth=false", want: "--strict-auth overrides"},
+		{args: "--strict-auth=false", env: "KVORUM_STRICT_AUTH=1", want: "KVORUM_STRICT_AUTH"},
+		{env: "KVORUM_PEER_CRL_FILE=a ETCD_PEER_CRL_FILE=b", want: "ETCD_PEER_CRL_FILE"},
+
+		{file: clientBlock, args: "--trusted-ca-file=a", want: "disables --trusted-ca-file"},
+		{file: "trusted-ca-file: old", args: "--trusted-ca-file=new", want: "disables"},
+		{file: "name: a", env: "ETCD_CLIENT_CRL_FILE=x", want: "ETCD_CLIENT_CRL_FILE"},
+		{file: "strict-auth: false", env: "KVORUM_STRICT_AUTH=true", want: "KVORUM_STRICT_AUTH"},
+		{
+			file: "listen-client-urls: http://h:1", args: "--listen-client-urls=https://h:1",
+			want: "--listen-client-urls",
+		},
+		{args: "--config=member.yml", want: "did you mean --config-file member.yml?"},
+
+		{env: "ETCD_CA_FILE=x", want: "did you mean KVORUM_TRUSTED_CA_FILE?"},
+		{env: "ETCD_TRUSTED_CA=x", want: "ETCD_TRUSTED_CA"},
+		{env: "KVORUM_INITIAL_ROOT_PASWORD=x", want: "KVORUM_INITIAL_ROOT_PASWORD"},
+		{env: "KVORUM_INITIAL_ROOT_PASSWORD_FILE=x", want: "PASSWORD_FILE"},
+		{env: "ETCD_INITIAL_ROOT_PASSWORD=x", want: "ETCD_INITIAL_ROOT_PASSWORD"},
+		{env: "ETCD_CFG_CLIENT_CERT_AUTH=true", want: "ETCD_CFG_CLIENT_CERT_AUTH"},
+		{env: "ETCD_CFG_CLIENT_TRUSTED_CA_FILE=a", want: "KVORUM_TRUSTED_CA_FILE"},
+
+		{file: "data_dir: /data", want: "data_dir"},
+		{file: "name: a", args: "--initial-cluster=a=http://a:1,b=http://b:1", want: "disables"},
+		{env: "KVORUM_JION=http://a:1", want: "KVORUM_JOIN"},
+	})
+}
+
+func TestHarmlessIgnoredSettingsStart(t *testing.T) {
+	expectStarts(t, []sources{
+		{file: clientBlock + "  ca-file: a\n  trusted-ca-file: a"},
+		{file: peerBlock + "  trusted-ca-file: a\n  ca-file: a\npeer-ca-file: a"},
+		{file: peerBlock + "  trusted-ca-file: a\n  peer-client-cert-auth: yes"},
+		{file: peerBlock + "  peer-auto-tls: false\n  ca-file:\n  log-level: debug"},
+		{file: clientBlock + "cert-file: b\nproxy: off\nautopilt: true\nauth: {enabled: no}"},
+		{file: clientBlock + clientBlock},
+		{file: "strict-auth: false\nstrict-auth: true"},
+		{file: "x-tls: &tls {cert-file: c}\npeer-transport-security: *tls"},
+		{file: "name: a", env: "ETCD_AUTH_TOKEN=jwt ETCD_CLIENT_CERT_AUTH=false KVORUM_DATA_DIR=."},
+		{file: "data-dir: a", env: "ETCD_DATA_DIR=/b ETCD_NAME=b"},
+		{file: "audit-log: a", env: "KVORUM_AUDIT_LOG=b"},
+		{args: "--trusted-ca-file=a", env: "ETCD_TRUSTED_CA_FILE=b ETCD_CA_FILE=a"},
+		{args: "--strict-auth", env: "KVORUM_STRICT_AUTH=0"},
+		// The variables of clients, of scripts, and of Kubernetes services.
+		{env: "KVORUM_CERT=a KVORUM_KEY=a KVORUM_CACERT=a KVORUM_PASSWORD=a ETCD_CLIENT_CERT=a"},
+		{env: "ETCD_EXTRA_AUTH_FLAGS=a ETCD_CERT_DIR=a ETCD_CONF_FILE=a ETCD_CFG_LOG_LEVEL=debug"},
+		{env: "ETCD_TLS_SERVICE_HOST=a KVORUM_ARCHIVE_PORT=a KVORUM_WITNESS_PORT=a"},
+	})
+}
+
+func TestEditedProtectionIsReported(t *testing.T) {
+	text := "zone: a"
+	running, err := Load(Input{
+		Arguments: []string{"--config-file=f"},
+		ReadFile:  func(string) ([]byte, error) { return []byte(text), nil },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	text = "zone: b\nclient-crl-file: x"
+	got := strings.Join(running.UnappliedSecurity(), "; ")
+	if got != "the change of client-crl-file in f requires a restart" {
+		t.Errorf("got %q", got)
 	}
 }

@@ -1,9 +1,7 @@
 package config
 
 import (
-	"path/filepath"
-	"strings"
-
+	"github.com/kvorum/kvorum/internal/raft/backupflags"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/witness"
 )
@@ -19,9 +17,8 @@ func (s *builder) addWitness() error {
 	if err != nil {
 		return usage.Errorf("--witness: %w", err)
 	}
-	if !strings.Contains(text, "://") && !filepath.IsAbs(text) && !strings.HasPrefix(text, ".") {
-		s.flags.Warn("--witness is a relative path, so it names a local directory; for a bucket, "+
-			"write s3://BUCKET/PREFIX", "directory", location)
+	if err := backupflags.CheckLocation(text); err != nil && !s.forCommand {
+		return usage.Errorf("--witness: %w", err)
 	}
 	if isWithinOrTimeout(location, s.Server.DataDir) {
 		return usage.Errorf("--witness %s is inside the data directory and would be lost with "+

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/x509"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"strings"
@@ -24,6 +23,8 @@ type chart struct {
 	pod func(m *machine, state string) container
 	// afterInstall, if set, runs when a new cluster is ready.
 	afterInstall func()
+	// rootPassword is the password with which a new Kvorum cluster enables authentication.
+	rootPassword string
 }
 
 func (in chart) startPod(m *machine, image, state string) {
@@ -34,6 +35,9 @@ func (in chart) startPod(m *machine, image, state string) {
 
 func (in chart) install(image string) {
 	in.User, in.Password = "", ""
+	if in.rootPassword != "" && image == kvorumImage {
+		in.User, in.Password = "root", in.rootPassword
+	}
 	for _, m := range in.machines {
 		in.startPod(m, image, "new")
 	}
@@ -93,7 +97,11 @@ func TestKamaji(t *testing.T) {
 			probes: []string{"http://" + m.ip + ":2381/livez"},
 		}
 	}
-	c.runLifecycle(chart{c, pod, func() { c.enableAuth(""); addKamajiTenant(c) }}, etcd36Image)
+	afterInstall := func() {
+		c.enableAuth("")
+		addKamajiTenant(c)
+	}
+	c.runLifecycle(chart{site: c, pod: pod, afterInstall: afterInstall}, etcd36Image)
 }
 
 func addKamajiTenant(c *site) {
@@ -196,15 +204,17 @@ func TestAPISIX(t *testing.T) {
 	in := newBitnamiChart(t, "ETCD_ROOT_PASSWORD="+password, "ETCD_BCRYPT_COST=4",
 		"ETCD_AUTO_COMPACTION_MODE=periodic", "ETCD_AUTO_COMPACTION_RETENTION=1h",
 		"ETCD_AUTH_TOKEN=jwt,priv-key="+bitnamiTokens+"/jwt.key,sign-method=RS256,ttl=10m")
+	in.rootPassword = password
 	in.afterInstall = func() {
+		if in.User == "" { // etcd's image ignores the variable
+			in.enableAuth(password)
+		}
 		// APISIX uses the JSON gateway.
-		key := base64.StdEncoding.EncodeToString([]byte("/apisix/routes/"))
-		in.Until("a write through the gateway", func(ctx context.Context) error {
-			_, err := in.machines[0].request(ctx, "http://127.0.0.1:2379/v3/kv/put",
-				`{"key":"`+key+`"}`)
+		in.Until("a login through the gateway", func(ctx context.Context) error {
+			_, err := in.machines[0].request(ctx, "http://127.0.0.1:2379/v3/auth/authenticate",
+				`{"name":"root","password":"`+password+`"}`)
 			return err
 		})
-		in.enableAuth(password)
 	}
 	in.runLifecycle(in, etcd36Image)
 	for line := range strings.Lines(in.machines[0].api.Logged()) {

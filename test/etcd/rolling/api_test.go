@@ -325,7 +325,7 @@ func (x mixed) checkMembership() {
 	settle()
 	_, err := admin.MemberAddAsLearner(ctx, []string{m.PeerURL()})
 	x.wantError("add a peer URL twice", err, rpctypes.ErrPeerURLExist)
-	x.start(m, "kvorum", "--quota-backend-bytes=1")
+	x.start(m, "kvorum", "--quota-backend-bytes=20481") // one byte more than an empty database
 	x.AwaitServing(m)
 	_, err = m.Etcd().Put(ctx, "a", "over the learner's quota")
 	x.wantError("put over the learner's quota", err, rpctypes.ErrNoSpace)

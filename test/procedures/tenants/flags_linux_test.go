@@ -95,8 +95,8 @@ var forms = []form{
 	{"--audit-log=stdout --audit-log-reads=* --audit-log-max-files=1", writes("m1.log", `"a/m1"`)},
 	{"--audit-log=/dev/stdout", writes("m1.log", `"a/m1"`)},
 	{"--audit-log=pipe", writes("piped", `"a/m1"`)},
-	{"--archive=archive --archive-try-interval=0s", writes("archive/clusters/a-*/*", "")},
-	{"--archive=archive --archive-key=age.key --archive-all-days=1 --archive-daily-days=2 " +
+	{"--archive=./archive --archive-try-interval=0s", writes("archive/clusters/a-*/*", "")},
+	{"--archive=./archive --archive-key=age.key --archive-all-days=1 --archive-daily-days=2 " +
 		"--archive-weekly-days=7", writes("archive/clusters/a-*/*", "")},
 	{"--archive=$S3", serves("/metrics", "kvorum_archive_restorable 1")},
 	{"--witness=.", nil}, {"--witness=$S3", nil},
