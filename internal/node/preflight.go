@@ -33,6 +33,10 @@ func (c Config) Preflight(ctx context.Context) (notes []string, err error) {
 	if err := c.checkListeners(&c); err != nil {
 		return nil, err
 	}
+	if err := cmp.Or(datadir.CheckNotHost(c.Server.FS, c.Server.DataDir),
+		c.checkMarker()); err != nil {
+		return nil, err
+	}
 	id, err := c.Server.CheckOpen()
 	if err != nil {
 		return nil, openError(c.Server.DataDir, err)
@@ -40,9 +44,12 @@ func (c Config) Preflight(ctx context.Context) (notes []string, err error) {
 	if !Started(c.Server.FS, c.Server.DataDir) {
 		notes = append(notes, c.Server.DataDir+" has no data, so this would be a first start")
 	} else if id.Removed {
+		command := "kvorum set-aside " + textutil.ShellWord(c.Server.DataDir)
+		if c.Setup.File != "" {
+			command += " --config-file " + textutil.ShellWord(c.Setup.File)
+		}
 		notes = append(notes, "this member was removed from the cluster: to add it again, first "+
-			"run: kvorum set-aside "+textutil.ShellWord(c.Server.DataDir)+" --config-file "+
-			textutil.ShellWord(c.Setup.File))
+			"run: "+command)
 	} else if id.Name != "" && id.Name != c.Server.Name {
 		notes = append(notes, fmt.Sprintf("%s has the data of member %s, not %s",
 			c.Server.DataDir, id.Name, c.Server.Name))
@@ -66,6 +73,9 @@ func (c Config) Preflight(ctx context.Context) (notes []string, err error) {
 	} else if note != "" {
 		notes = append(notes, fmt.Sprintf("--archive %s %s", c.Server.Archive.Store, note))
 	}
+	if err := c.checkBootstrap(ctx); err != nil {
+		return nil, err
+	}
 	client := joiner{&c}.peerClient()
 	peers := c.knownPeers(ctx, client)
 	for _, name := range slices.Sorted(maps.Keys(peers)) {
@@ -81,23 +91,61 @@ func (c Config) Preflight(ctx context.Context) (notes []string, err error) {
 	return notes, ctx.Err()
 }
 
+// CheckSettings runs those checks of a start that only read the files which the settings name. It
+// can run outside the member's container and network namespace.
+func (c Config) CheckSettings() error {
+	c = c.withDefaults()
+	_, _, err := c.readTLS()
+	return cmp.Or(err, c.checkDistinctAddresses(), c.Server.CheckSettings())
+}
+
+// checkBootstrap returns the reason why a member without data would not bootstrap its cluster.
+func (c *Config) checkBootstrap(ctx context.Context) error {
+	switch {
+	case Started(c.Server.FS, c.Server.DataDir):
+		return nil
+	case c.Server.ForceNewCluster:
+		return fmt.Errorf("%w: %s has none: correct --data-dir, or omit --force-new-cluster",
+			server.ErrNoData, c.Server.DataDir)
+	case c.Entry.Existing, len(c.Entry.Join.At) > 0:
+		return nil
+	}
+	e := joiner{c}
+	if cluster, _ := e.findCluster(ctx); cluster != nil && cluster.Quorum {
+		return nil
+	}
+	if err := e.findEvidence(ctx, e.initialClusterID()); err != nil {
+		return fmt.Errorf("%s has no data, but there may be an earlier cluster, so the member "+
+			"would wait (%w): mount the data volume, restore a backup, or remove the cause",
+			c.Server.DataDir, err)
+	}
+	if path := c.Entry.Snapshot; path != "" {
+		if _, err := c.Server.FS.Stat(path); err != nil {
+			return fmt.Errorf("--initial-snapshot: %w", err)
+		}
+	}
+	return cmp.Or(c.RootPasswordErr, c.Entry.BootstrapErr,
+		datadir.CheckNoImport(c.Server.FS, c.Server.DataDir))
+}
+
 // checkArchive goes beyond a start, which does not wait for the archive.
 func (c *Config) checkArchive(ctx context.Context) (note string, _ error) {
 	a := c.guardedArchive()
 	if a == nil {
 		return "", nil
 	}
+	origin, readErr := archive.ReadOrigin(ctx, a.Store)
 	if dir := a.Store.String(); filepath.IsAbs(dir) {
 		err := cmp.Or(a.CheckStore(), datadir.CheckCreate(c.Server.FS, dir))
 		if found, _ := durable.Exists(c.Server.FS, dir); !found || err != nil {
-			return "does not exist, so a start would create it: check its volume", err
+			return "does not exist, so a start would create it: check its volume",
+				cmp.Or(err, readErr)
 		}
 	}
-	origin, err := archive.ReadOrigin(ctx, a.Store)
 	if origin.Unreadable {
 		note = "has backups that are corrupt or need another --archive-key"
 	}
-	return note, err
+	return note, readErr
 }
 
 // advertisedURLs returns the TCP URLs at which clients and peers expect the member.

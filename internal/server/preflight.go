@@ -15,13 +15,17 @@ import (
 // CheckOpen runs those steps of Open that change nothing, and tests that the directories are
 // writable. The member may be running. The identity is zero if the data directory has none.
 func (c Config) CheckOpen() (id datadir.Identity, err error) {
-	s := &Server{cfg: c.withDefaults(), Auth: new(request.Guard)}
-	c = s.cfg
-	if err := cmp.Or(c.validate(!datadir.Started(c.FS, c.DataDir)),
-		s.openAuthorizer()); err != nil {
+	c = c.withDefaults()
+	if err := c.CheckSettings(); err != nil {
 		return id, err
 	}
 	return datadir.Preflight(c.FS, c.DataDir, c.LogDir)
+}
+
+// CheckSettings is the part of CheckOpen that writes no file.
+func (c Config) CheckSettings() error {
+	s := &Server{cfg: c.withDefaults(), Auth: new(request.Guard)}
+	return cmp.Or(s.cfg.validate(!datadir.Started(s.cfg.FS, s.cfg.DataDir)), s.openAuthorizer())
 }
 
 // preflight returns an error if this member or a logical cluster on its machine would not return

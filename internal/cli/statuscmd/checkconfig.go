@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
+	"github.com/kvorum/kvorum/internal/cli/migratecmd/migrate"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/node/daemon"
@@ -17,22 +18,34 @@ import (
 
 func newCheckConfigCommand() *cobra.Command {
 	var output terminal.OutputFlag
+	var envFile string
 	cmd := &cobra.Command{
-		Use:   "config FILE",
-		Short: "Check that a member would start with a configuration file",
+		Use:   "config [FILE] [-- FLAGS]",
+		Short: "Check that a member would start with a configuration",
 		Long: `Run a member's startup checks on FILE before you install it: its settings, the files that it names,
 the listen addresses, a test write to the data directory, and a new connection to each peer. A peer
 that is down is only noted. The exit status is 1 if a check fails.
 
+If the member has flags, repeat them after --, and start them with "etcd" if it runs under that
+name. If it has environment variables, pass them with --env-file: those of the shell are not read.
+
 Run the command on the member's machine, as the user of the service. The member may be running.
 "kvorum status --can-stop" runs these checks on the installed file, and also reads the Raft log.`,
-		Example: "  kvorum check config /etc/kvorum/kvorum.yaml.new",
-		Args:    suggest.Exact("FILE"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if args[0] == "" {
-				return usage.Errorf("FILE is empty: specify a configuration file")
+		Example: `  kvorum check config /etc/kvorum/kvorum.yaml.new
+  kvorum check config --env-file /etc/default/etcd -- etcd --data-dir /var/lib/etcd`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			files, flags := splitAtDash(cmd, args)
+			if len(files) == 0 && (len(flags) > 0 || envFile != "") {
+				return nil
 			}
-			notes, err := checkConfig(cmd.Context(), args[0])
+			return suggest.Exact("FILE")(cmd, files)
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			in, err := memberInput(cmd, args, envFile)
+			if err != nil {
+				return err
+			}
+			notes, err := checkConfig(cmd.Context(), in)
 			if err != nil { // without %w, because a failed check is not a usage error
 				return cmdutil.HintedError{Err: fmt.Errorf("check config: %v", err)}
 			}
@@ -44,25 +57,59 @@ Run the command on the member's machine, as the user of the service. The member 
 			for _, note := range notes {
 				fmt.Fprintln(out, "note:", note)
 			}
-			_, err = fmt.Fprintln(out, args[0], "passes the startup checks")
+			subject := "the configuration"
+			if files, _ := splitAtDash(cmd, args); len(files) > 0 {
+				subject = files[0]
+			}
+			_, err = fmt.Fprintln(out, subject, "passes the startup checks")
 			return err
 		},
 	}
 	output.Add(cmd)
+	cmd.Flags().StringVar(&envFile, "env-file", "",
+		"file with the member's environment variables, as NAME=value lines")
 	return cmd
 }
 
-func checkConfig(ctx context.Context, path string) (notes []string, err error) {
-	// The variables of this shell, such as those of admin.env, are not the service's.
-	flags, err := config.Load(config.Input{
-		Dialect: config.Serve, Arguments: []string{"--config-file=" + path},
-	})
+// splitAtDash returns the arguments before and after --.
+func splitAtDash(cmd *cobra.Command, args []string) (before, after []string) {
+	if at := cmd.ArgsLenAtDash(); at >= 0 {
+		return args[:at], args[at:]
+	}
+	return args, nil
+}
+
+// memberInput returns what the member would read. The variables of this shell, such as those of
+// admin.env, are not the service's.
+func memberInput(cmd *cobra.Command, args []string, envFile string) (in config.Input, err error) {
+	files, flags := splitAtDash(cmd, args)
+	if len(flags) > 0 && (flags[0] == cmdutil.EtcdName || flags[0] == "serve") {
+		if flags[0] == cmdutil.EtcdName {
+			in.Dialect = config.Etcd
+		}
+		flags = flags[1:]
+	}
+	for _, file := range files {
+		if file == "" {
+			return in, usage.Errorf("FILE is empty: specify a configuration file")
+		}
+		flags = append(flags, "--config-file="+file)
+	}
+	in.Arguments = flags
+	if cmd.Flags().Changed("env-file") {
+		in.Environment, err = migrate.ReadEnvironmentFile(envFile)
+	}
+	return in, err
+}
+
+func checkConfig(ctx context.Context, in config.Input) (notes []string, err error) {
+	flags, err := config.Load(in)
 	if err != nil {
 		return nil, err
 	}
 	member, err := daemon.Prepare(flags)
 	if err == nil {
-		member.Setup.File = path
+		member.Setup.File = flags.Path
 		notes, err = member.Preflight(ctx)
 	}
 	if os.Geteuid() == 0 {

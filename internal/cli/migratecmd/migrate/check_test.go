@@ -63,13 +63,20 @@ func TestUnreachableClusterIsUnchecked(t *testing.T) {
 
 func TestFlags(t *testing.T) {
 	file := write(t, filepath.Join(t.TempDir(), "etcd.yml"), "election-timeout: 1\n")
+	open := write(t, filepath.Join(t.TempDir(), "open.yml"), "name: a\n")
+	https := "--listen-client-urls=https://h:1 --advertise-client-urls=https://h:1 --key-file " +
+		file + " "
 	for args, want := range map[string]string{
-		"--name a":                     `flags +ok`,
-		"--nmae a":                     `flags +failed .*did you mean --name`,
-		"--enable-v2":                  `flags +warning .*v2 API`,
-		"--force-new-cluster":          `flags +failed .*remove the flag`,
-		"--config-file " + file:        `flags +failed .*election-timeout`,
-		"--config-file " + file + ".x": `flags +unchecked`,
+		"--name a":            `flags +ok`,
+		"--nmae a":            `flags +failed .*did you mean --name`,
+		"--enable-v2":         `flags +warning .*v2 API`,
+		"--force-new-cluster": `flags +failed .*remove the flag`,
+		"--auth-token=jwt":    `flags +failed .*sign-method`,
+		"--client-cert-auth --config-file " + open: `flags +failed .*disables --client-cert-auth`,
+		https + "--cert-file " + file:              `flags +failed .*cert-file`,
+		https + "--cert-file " + file + ".x":       `flags +unchecked`,
+		"--config-file " + file:                    `flags +failed .*election-timeout`,
+		"--config-file " + file + ".x":             `flags +unchecked`,
 	} {
 		var f Findings
 		checkFlags(&f, &Source{Arguments: strings.Fields(args)})

@@ -82,7 +82,7 @@ func checkFlags(f *Findings, source *Source) (*config.Config, *node.Config) {
 		f.Add(check, Failed, "%s: a restart with --force-new-cluster would remove all other "+
 			"members: remove the flag", source.Origin)
 	default:
-		f.Add(check, OK, "Kvorum accepts the settings of %s", source.Origin)
+		checkFiles(f, source, flags.Explain(member.CheckSettings()))
 	}
 	for _, n := range flags.Notices {
 		if n.Warn {
@@ -90,6 +90,20 @@ func checkFlags(f *Findings, source *Source) (*config.Config, *node.Config) {
 		}
 	}
 	return flags, member
+}
+
+// checkFiles reports err, the result of the checks that read the certificates and keys.
+func checkFiles(f *Findings, source *Source, err error) {
+	const check = "flags"
+	switch {
+	case err == nil:
+		f.Add(check, OK, "Kvorum accepts the settings of %s", source.Origin)
+	case errors.Is(err, os.ErrPermission), errors.Is(err, os.ErrNotExist):
+		// The file may be on a volume that only the member's container has.
+		f.Add(check, Unchecked, "%s: %v", source.Origin, err)
+	default:
+		f.Add(check, Failed, "%s: %v", source.Origin, err)
+	}
 }
 
 // observeData returns the value of Facts.Data, and marks the member that owns the directory.

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+)
+
+// checkConfig returns the command that checks the member's flags, with more of them.
+func (s *served) checkConfig(more ...string) []string {
+	return slices.Concat([]string{"check", "config", "--"}, s.args, more)
+}
+
+// TestEmptyRootPasswordRequiresAuthentication also checks a running member, whose database does not
+// have its latest changes yet.
+func TestEmptyRootPasswordRequiresAuthentication(t *testing.T) {
+	const empty, refusal = "--initial-root-password=", "authentication is disabled"
+	s, _ := newMember(t, t.TempDir(), "a", "--bcrypt-cost=4")
+	s.start(t)
+	expect(t, 1, s.checkConfig(empty), refusal)
+	s.halt()
+	expect(t, exitUsage, append(slices.Clone(s.args), empty), refusal)
+
+	flags := slices.Clip(s.args)
+	s.args = append(flags, "--initial-root-password=secret")
+	s.start(t)
+	s.args = append(flags, empty)
+	expect(t, 0, s.checkConfig())
+	s.halt()
+	s.start(t)
+	expect(t, 0, s.command("auth", "disable", "--user=root:secret"))
+	expect(t, 1, s.checkConfig(), refusal)
+}
+
+func TestEmptyArchiveKeyStopsTheBackup(t *testing.T) {
+	dir, archive := t.TempDir(), t.TempDir()
+	s, _ := newMember(t, dir, "a")
+	s.start(t)
+	s.halt()
+	s.args = append(s.args, "--archive="+archive, "--archive-key=")
+	expect(t, 1, s.checkConfig(), "--archive-key is empty")
+	s.start(t)
+	expect(t, 0, s.command("put", "key", "value"))
+	awaitResult(t, 1, s.command("status"), "--archive-key is empty")
+	if files, err := os.ReadDir(archive); len(files) > 0 || err != nil {
+		t.Errorf("the archive has %v (%v)", files, err)
+	}
+}
+
+// TestEmptyMemberWaitsBesideItsBackup runs without autopilot. The other initial members may start
+// after the backup has begun.
+func TestEmptyMemberWaitsBesideItsBackup(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	volumes, archive := filepath.Join(t.TempDir(), "volumes"), t.TempDir()
+	members := newFounders(t, volumes, []string{"a", "b", "c"}, "--archive="+archive, stableLeader)
+	a, b, late := members[0], members[1], members[2]
+	a.run(t)
+	b.run(t)
+	eventually(t, a.command("put", "key", "value"), "")
+	awaitArchived(t, archive, 2)
+	expect(t, 0, late.checkConfig())
+	late.start(t)
+	for _, m := range members {
+		m.halt()
+	}
+
+	must(t)(nil, os.Rename(volumes, volumes+".unmounted"))
+	expect(t, 1, a.checkConfig(), "found a backup")
+	a.run(t)
+	a.log.await(t, "does not bootstrap a new one", "found a backup")
+}
+
+func TestBitnamiRestoreStopsOnlyABootstrap(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	const variable = "ETCD_DISASTER_RECOVERY"
+	dir := t.TempDir()
+	withData, _ := newMember(t, dir, "a")
+	withData.start(t)
+	withData.halt()
+
+	t.Setenv(variable, "yes")
+	environment := filepath.Join(dir, "environment")
+	must(t)(nil, os.WriteFile(environment, []byte(variable+"=yes\n"), 0o600))
+	empty, _ := newMember(t, dir, "b")
+	expect(t, 1, slices.Insert(empty.checkConfig(), 2, "--env-file="+environment), variable)
+	expect(t, exitUsage, empty.args, "would bootstrap an empty cluster")
+	withData.start(t)
+}
