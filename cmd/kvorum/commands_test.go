@@ -58,6 +58,15 @@ text. For the flags of a member, see [Configuration](configuration.md).
 
 Spellings from earlier releases, and etcdctl's "move-leader", work but are not listed.
 
+## Empty values and confirmations
+
+An empty flag value is a usage error, unless the flag's description gives it a meaning. So is an
+empty KVORUM_ENDPOINTS or ETCDCTL_ENDPOINTS; other empty variables count as unset. An empty argument
+is accepted only as a value, a key prefix, or an argument of another program.
+
+A command that changes all keys, their quota or access to them because of an empty prefix prompts
+for confirmation. Without a terminal, every command that would prompt fails unless you pass --yes.
+
 ## Shared flags
 
 These flags have the same meaning in every command that accepts them. Each command's section lists

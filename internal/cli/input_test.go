@@ -68,6 +68,8 @@ func TestAccidentalInputIsAUsageError(t *testing.T) {
 		{"get k", "", "KVORUM_ENDPOINTS is empty"},
 		{"txn -f EMPTY", "", "--file is empty"},
 		{"cluster drain EMPTY", "", "argument 1 is empty"},
+		{"lock l EMPTY", "", "COMMAND is empty"},
+		{"elect e EMPTY", "", "PROPOSAL is empty"},
 		{"user add u --no-password --new-user-password=p", "", "cannot be combined"},
 		{"role grant-permission r read EMPTY --prefix", "", "pass --yes"},
 		{`role grant-permission r read "" --quoted --from-key`, "", "pass --yes"},

@@ -56,7 +56,11 @@ also waits for the candidates in "a/b".`,
 				return usage.Errorf("--listen observes an election and PROPOSAL campaigns in it: " +
 					"specify only one of them")
 			}
-			return rejectShellLine(args[min(2, len(args)):])
+			if len(args) > 1 && args[1] == "" {
+				return usage.Errorf("PROPOSAL is empty: specify the value that identifies this " +
+					"candidate, such as its host name")
+			}
+			return checkCommand(args[min(2, len(args)):])
 		},
 		RunE: c.run,
 	}

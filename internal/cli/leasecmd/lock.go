@@ -111,7 +111,7 @@ Locks are compatible with "etcdctl lock". Do not nest names: the lock "a" waits 
 				return usage.Errorf("lock requires NAME, optionally followed by COMMAND and its "+
 					"arguments (see %s --help)", cmd.CommandPath())
 			}
-			return rejectShellLine(args[1:])
+			return checkCommand(args[1:])
 		},
 		RunE: c.run,
 	}
@@ -119,9 +119,12 @@ Locks are compatible with "etcdctl lock". Do not nest names: the lock "a" waits 
 	return cmd
 }
 
-// rejectShellLine rejects a COMMAND that is a whole shell command line in quotes, so that the
-// mistake is reported before the wait for the lock.
-func rejectShellLine(command []string) error {
+// checkCommand rejects a COMMAND that is empty, or a whole shell command line in quotes, so that
+// the mistake is reported before the wait for the lock.
+func checkCommand(command []string) error {
+	if len(command) > 0 && command[0] == "" {
+		return usage.Errorf("COMMAND is empty: specify the program to run")
+	}
 	if len(command) != 1 || !strings.Contains(command[0], " ") {
 		return nil
 	}
