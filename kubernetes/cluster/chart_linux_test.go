@@ -30,7 +30,7 @@ func TestHelm(t *testing.T) {
 		try  func(p *plane, r release)
 	}{
 		{"manual", tryManual}, {"secure", trySecure}, {"scenarios", tryScenarios},
-		{"existing", tryExisting},
+		{"existing", tryExisting}, {"retained", tryRetained},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			own := *p
@@ -120,10 +120,7 @@ func tryExisting(p *plane, r release) {
 		must(p.t, r.set(step))
 		must(p.t, r.AwaitReady())
 	}
-	until(p.t, "all peer URLs use TLS", func(context.Context) bool {
-		out, err := r.kvorum("member", "list")
-		return err == nil && strings.Count(out, "https://") == 3
-	})
+	r.awaitPeerTLS()
 
 	must(p.t, r.statefulSet.Scale(5))
 	must(p.t, r.AwaitReady())
@@ -137,6 +134,26 @@ func tryExisting(p *plane, r release) {
 	must(p.t, r.AwaitReady())
 	_, err := r.kvorum("put", "greeting", "hello")
 	must(p.t, err)
+}
+
+// tryRetained installs the chart on the volumes of a cluster without TLS, whose settings are lost.
+func tryRetained(p *plane, r release) {
+	r.install("--set", "tls.peers=false")
+	must(p.t, r.AwaitReady())
+	p.t.Setenv("KVORUM_ENDPOINTS", "http://"+r.name+":2379")
+	must(p.t, r.helm("uninstall", r.name))
+	p.mustKubectl("wait", "--for=delete", "pod", "--selector=app="+r.name)
+	p.mustKubectl("delete", "configmap", r.name+"-settings")
+	r.install()
+	must(p.t, r.AwaitReady())
+	r.awaitPeerTLS()
+}
+
+func (r release) awaitPeerTLS() {
+	until(r.t, "all peer URLs use TLS", func(context.Context) bool {
+		out, err := r.kvorum("member", "list")
+		return err == nil && strings.Count(out, "https://") == 3
+	})
 }
 
 // trySecure scales and upgrades a cluster with TLS and authentication enabled.
@@ -193,7 +210,7 @@ func tryScenarios(p *plane, r release) {
 		name, objects := filepath.Base(f), p.t.TempDir()
 		// This cluster lacks the Prometheus Operator's custom resources.
 		must(p.t, r.helm("template", "kvorum", chart, "--output-dir="+objects, values(name),
-			"--set", "metrics.podMonitor=false,metrics.rules=false"))
+			"--set", "metrics.podMonitor=false,metrics.rules=false,tls.peerSecret=peer"))
 		if _, err := p.kubectl("apply", "--dry-run=server", "--warnings-as-errors", "--recursive",
 			"--filename="+objects); err != nil {
 			p.t.Errorf("%s: %v", name, err)
