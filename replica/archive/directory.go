@@ -70,7 +70,7 @@ func OpenDirectory(path string, make bool) (*Directory, error) {
 	if err == nil && !info.IsDir() {
 		return nil, fmt.Errorf("%s is not a directory", path)
 	}
-	d := &Directory{path: path, disk: osDisk{vfs.Default, path}, writes: make}
+	d := &Directory{path: path, disk: osDisk{vfs.Default}, writes: make}
 	d.missing.Store(errors.Is(err, fs.ErrNotExist))
 	return d, nil
 }
@@ -143,7 +143,7 @@ func (d *Directory) Create(ctx context.Context, name string, data []byte) error 
 		// Unlike rename, link fails if the target exists.
 		err := d.disk.Link(temp, to)
 		if err != nil && !errors.Is(err, fs.ErrExist) {
-			err = d.reserveAndRename(temp, to)
+			err = d.reserveAndRename(temp, to, d.sharing().forObject(data))
 		}
 		if errors.Is(err, fs.ErrExist) {
 			return fmt.Errorf("%s: %w", to, ErrExists)
@@ -153,8 +153,8 @@ func (d *Directory) Create(ctx context.Context, name string, data []byte) error 
 }
 
 // reserveAndRename renames a file unless the new name exists, without using hard links.
-func (d *Directory) reserveAndRename(from, to string) error {
-	f, err := d.disk.createPrivate(to)
+func (d *Directory) reserveAndRename(from, to string, s sharing) error {
+	f, err := d.disk.createPrivate(to, s)
 	if err != nil {
 		return err
 	}
@@ -182,11 +182,18 @@ func (d *Directory) write(
 	}
 	to := d.at(name)
 	in := filepath.Dir(to)
-	if err := errors.Join(d.createDurably(), d.makeDir(in)); err != nil {
+	if err := d.createDurably(); err != nil {
 		return err
 	}
+	s := d.sharing().forObject(data) // before a new directory can count as a private run
+	if err := d.makeDir(in, s); err != nil {
+		return err
+	}
+	if path.Base(name) == claimName && !isSealed(data) {
+		closeRuns(filepath.Dir(in))
+	}
 	temp := filepath.Join(in, tempPrefix+rand.Text())
-	f, err := d.disk.createPrivate(temp)
+	f, err := d.disk.createPrivate(temp, s)
 	if err != nil {
 		return errors.Join(err, d.removeFile(temp))
 	}
@@ -208,7 +215,7 @@ func (d *Directory) write(
 
 // makeDir durably creates a subdirectory of the store. It syncs even if the directory exists,
 // because its creator may have crashed or may not have synced it yet.
-func (d *Directory) makeDir(path string) error {
+func (d *Directory) makeDir(path string, s sharing) error {
 	if path == d.path {
 		return nil
 	}
@@ -216,10 +223,10 @@ func (d *Directory) makeDir(path string) error {
 	if above == path {
 		return fmt.Errorf("object name is outside %s", d.path)
 	}
-	if err := d.makeDir(above); err != nil {
+	if err := d.makeDir(above, s); err != nil {
 		return err
 	}
-	if err := d.disk.mkdir(path); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := d.disk.mkdir(path, s); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	return durable.SyncDir(d.disk, above)

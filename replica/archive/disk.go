@@ -12,20 +12,16 @@ import (
 type disk interface {
 	vfs.FS
 	// mkdir creates one directory. It does not create parents, which may belong to a lost mount.
-	mkdir(path string) error
+	mkdir(path string, s sharing) error
 	// createPrivate creates a file that only the archive's users can read; see sharing. It fails if
 	// the file exists.
-	createPrivate(path string) (vfs.File, error)
+	createPrivate(path string, s sharing) (vfs.File, error)
 }
 
-// osDisk is the real file system. root is the archive directory.
-type osDisk struct {
-	vfs.FS
-	root string
-}
+// osDisk is the real file system.
+type osDisk struct{ vfs.FS }
 
-func (d osDisk) mkdir(path string) error {
-	s := sharingOf(d.root) // before the new directory can count as a private run
+func (d osDisk) mkdir(path string, s sharing) error {
 	if err := os.Mkdir(path, 0o700); err != nil {
 		return err
 	}
@@ -50,12 +46,12 @@ func shareDir(path string, s sharing) {
 	}
 }
 
-func (d osDisk) createPrivate(path string) (vfs.File, error) {
+func (d osDisk) createPrivate(path string, s sharing) (vfs.File, error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	sharingOf(d.root).apply(f, false)
+	s.apply(f, false)
 	if err := f.Close(); err != nil {
 		return nil, err
 	}

@@ -18,9 +18,9 @@ import (
 // memoryDisk is an in-memory disk without permissions.
 type memoryDisk struct{ vfs.FS }
 
-func (d memoryDisk) mkdir(path string) error { return d.MkdirAll(path, 0o700) }
+func (d memoryDisk) mkdir(path string, _ sharing) error { return d.MkdirAll(path, 0o700) }
 
-func (d memoryDisk) createPrivate(path string) (vfs.File, error) {
+func (d memoryDisk) createPrivate(path string, _ sharing) (vfs.File, error) {
 	return d.Create(path, vfs.WriteCategoryUnspecified)
 }
 

@@ -272,7 +272,7 @@ func (noLinks) Link(string, string) error { return errors.ErrUnsupported }
 
 func TestSharedDirectoryWithoutLinks(t *testing.T) {
 	for mode, want := range map[fs.FileMode]fs.FileMode{
-		0o755: 0o600, 0o770: 0o660, 0o777: 0o666, 0o777 | fs.ModeSticky: 0o600,
+		0o755: 0o600, 0o770: 0o660, 0o777: 0o660, 0o777 | fs.ModeSticky: 0o600,
 	} {
 		dir := t.TempDir()
 		d, err := OpenDirectory(dir, true)
@@ -303,7 +303,7 @@ func TestPrivateArchiveStaysPrivate(t *testing.T) {
 		}
 		check := func(run uint32, want fs.FileMode) {
 			claim := runName(run) + claimName
-			if err := d.Create(t.Context(), claim, nil); err != nil {
+			if err := d.Create(t.Context(), claim, []byte(agePrefix)); err != nil {
 				t.Fatal(err)
 			}
 			info, err := os.Stat(d.at(claim))

@@ -1,16 +1,18 @@
 package archive
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 )
 
 // sharing gives new files and directories the access rights of the archive directory, so that
 // members with different user IDs can share it. Only users who may write to that directory
-// get access: under a directory with mode 0755, files stay private. The zero value shares
-// nothing.
+// get access: under a directory with mode 0755, files stay private. Users outside of its group get
+// access only to encrypted objects. The zero value shares nothing.
 type sharing struct {
 	// mode holds the directory's group and other permissions and its setgid bit.
 	mode fs.FileMode
@@ -54,6 +56,38 @@ func hasOnlyPrivateRuns(dir string) (found bool) {
 		}
 	}
 	return found
+}
+
+// forObject returns the sharing of an object, and of the directories that are created for it.
+func (s sharing) forObject(data []byte) sharing {
+	if !isSealed(data) {
+		s.mode &^= 0o007
+	}
+	return s
+}
+
+// isSealed reports whether an object is encrypted.
+func isSealed(data []byte) bool { return bytes.HasPrefix(data, []byte(agePrefix)) }
+
+// closeRuns takes access to the runs in dir away from users outside of their group. Releases up to
+// 0.7.0 granted it without encryption. A run of another user stays as it is, until that user's
+// member begins a run.
+func closeRuns(dir string) {
+	entries, _ := os.ReadDir(dir) // the caller's write reports an unusable directory
+	for _, e := range entries {
+		if !e.IsDir() || !isArchiveDir(e.Name()) {
+			continue
+		}
+		run, err := os.OpenFile(filepath.Join(dir, e.Name()), openDirFlags, 0)
+		if err != nil {
+			continue
+		}
+		info, err := run.Stat()
+		if err == nil && info.Mode()&0o007 != 0 {
+			_ = run.Chmod(info.Mode() &^ 0o007)
+		}
+		_ = run.Close()
+	}
 }
 
 func (s sharing) world() bool { return s.mode&0o007 != 0 }
