@@ -61,9 +61,36 @@ func (r *Recorder) Retention(ctx context.Context) (Retention, error) {
 		if err != nil && !errors.Is(err, ErrNotExist) {
 			return Retention{}, fmt.Errorf("read the retention of member %s: %w", member, err)
 		}
-		keep = Retention{
-			max(keep.All, other.All), max(keep.Daily, other.Daily), max(keep.Weekly, other.Weekly),
-		}
+		keep = keep.union(other)
 	}
 	return keep, nil
+}
+
+// PublishedRetention returns the longest periods that any current or former member has published in
+// an archive, or nil if none has. It fails if a published retention is unreadable.
+func PublishedRetention(ctx context.Context, from Store) (*Retention, error) {
+	var longest *Retention
+	err := from.List(ctx, retentionPrefix, "", func(o Object) error {
+		n, ok := parseName(o.Name)
+		if !ok {
+			return nil
+		}
+		var keep Retention
+		if err := readJSON(ctx, from, n, &keep); err != nil {
+			return fmt.Errorf("failed to read a member's retention: %w", err)
+		}
+		if longest != nil {
+			keep = keep.union(*longest)
+		}
+		longest = &keep
+		return nil
+	})
+	return longest, err
+}
+
+// union returns the retention that keeps whatever either of two keeps.
+func (keep Retention) union(other Retention) Retention {
+	return Retention{
+		max(keep.All, other.All), max(keep.Daily, other.Daily), max(keep.Weekly, other.Weekly),
+	}
 }
