@@ -18,11 +18,15 @@ func (r *Recorder) checkAhead(ctx context.Context, h *History, now Mark) error {
 		return nil
 	}
 	last, err := h.lastProof(ctx, r.cfg.Store)
-	if err != nil || h.Until.Label <= now.Label && !r.lacks(last, now.Index) {
+	reached := now.Label
+	if r.hasJumped(h, reached) {
+		reached -= min(reached, r.cfg.LabelJump)
+	}
+	if err != nil || (h.Until.Label <= reached && !r.lacks(last, now.Index)) {
 		return err
 	}
 	lost := "acknowledged writes"
-	if h.Until.Label <= now.Label {
+	if h.Until.Label <= reached {
 		lost = "log entries, which may be writes or only restarts,"
 	}
 	ahead := fmt.Errorf("the archive is ahead of this cluster: it has %s up to %s (%s) that the "+
@@ -40,6 +44,12 @@ func (r *Recorder) checkAhead(ctx context.Context, h *History, now Mark) error {
 			r.cfg.Store.String(), "error", ahead)
 	}
 	return nil
+}
+
+// hasJumped reports whether Config.LabelJump lies between the end of h and a label. Half of it
+// suffices, because the forced member may have lagged behind the archive.
+func (r *Recorder) hasJumped(h *History, label uint64) bool {
+	return r.cfg.LabelJump != 0 && label > h.Until.Label+r.cfg.LabelJump/2
 }
 
 // IsAhead reports whether Status.Problem includes that the archive has committed entries that this

@@ -55,6 +55,9 @@ type Config struct {
 	// DescendsFrom, if set, reports whether this group was restored from the group with the given
 	// name. Like Succeeds, it allows the recorder to append to that group's archive.
 	DescendsFrom func(group string) bool
+	// LabelJump is the amount by which the label increases if a member is forced to form a new
+	// group, or 0. The Raft log has no record of that jump, so a new history starts after it.
+	LabelJump uint64
 	// Advice is the remedy reported when the archive belongs to another group. The default text
 	// refers to the flags of kvorum serve.
 	Advice string
@@ -408,10 +411,6 @@ func (r *Recorder) Record(ctx context.Context) {
 		r.lost, r.unchecked = nil, nil
 	})
 	r.claimed = false
-	if d, ok := r.cfg.Store.(*Directory); ok && d.sharing().world() {
-		r.cfg.Logger.Warn("the archive directory is world-writable, so all users can read the "+
-			"archive: restrict it to a group, or encrypt the archive", "archive", d.String())
-	}
 	backoff := retry.Backoff{Min: r.cfg.Interval, Max: maxRetryDelay / 2}
 	for ctx.Err() == nil {
 		began := time.Now()
@@ -505,6 +504,43 @@ func (r *Recorder) checkSuccession(c *Catalog, now Mark) error {
 // errInUse is returned while another group is writing the archive.
 var errInUse = errors.New("another cluster is writing to this archive: use a different archive " +
 	"location, or stop the other cluster and wait 30 seconds")
+
+// maxTestDuration is the time after which a group that has taken an archive over without a fence
+// counts as the replacement of the previous group, and no longer as a test of its backup.
+const maxTestDuration = 24 * time.Hour
+
+// mayReclaim reports whether this group takes its archive back from a running group that was
+// restored while this one was silent. Without a fence, that restore may have been a test.
+func (r *Recorder) mayReclaim(c *Catalog, now Mark) bool {
+	newest := c.newest()
+	if newest == nil || r.isOwn(newest.Group, newest.signs) {
+		return false
+	}
+	var own *History
+	for _, h := range c.Histories {
+		switch {
+		case r.isOwn(h.Group, h.signs):
+			own = h
+		case own == nil && h.isOfSameGroup(newest):
+			// The other group was here first. If both reclaimed, neither would have a backup.
+			return false
+		}
+	}
+	if own == nil || c.fenceAfter(own) != 0 {
+		return false
+	}
+	from, _ := newest.From()
+	isEstablished := newest.Until.Time.Sub(from.Time) > maxTestDuration
+	// Former members that only boot again have no new writes, and must not displace a successor.
+	hasNewWrites := now.Label > own.Until.Label
+	return hasNewWrites && !isEstablished
+}
+
+// isOfSameGroup is like Recorder.isOwn, for the writers of two histories.
+func (h *History) isOfSameGroup(other *History) bool {
+	isShared := func(sign string) bool { return slices.Contains(other.signs, sign) }
+	return h.Group == other.Group && (len(h.signs) == 0 || slices.ContainsFunc(h.signs, isShared))
+}
 
 // checkAbandoned verifies that an archive which this group cannot continue stays unchanged for
 // takeoverDelay. Its writer may still be running, or may be restarting. The timestamps in the

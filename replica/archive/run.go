@@ -219,7 +219,10 @@ func (r *Recorder) prepareNewHistory(ctx context.Context, c *Catalog, now end) e
 	if err := r.checkSuccession(c, now.Mark); err != nil {
 		return err
 	}
-	if err := r.checkAbandoned(ctx, c); err != nil {
+	if r.mayReclaim(c, now.Mark) {
+		r.cfg.Logger.Warn("taking the archive back from a cluster that was restored without a "+
+			"fence", "archive", r.cfg.Store.String(), "group", c.newest().Group)
+	} else if err := r.checkAbandoned(ctx, c); err != nil {
 		return err
 	}
 	if h := c.Histories[len(c.Histories)-1]; len(h.Bases) > 0 {
@@ -284,12 +287,12 @@ func (r *Recorder) continuable(ctx context.Context, c *Catalog) (*History, error
 // Neither is comparing the first entries, which are identical in groups that were bootstrapped
 // alike.
 func (r *Recorder) matchesLog(ctx context.Context, h *History) (bool, error) {
-	applied, _ := r.cfg.Source.Applied()
+	applied, label := r.cfg.Source.Applied()
 	e, found := h.ends[h.lastRun()]
 	if !found || !r.isOwn(h.Group, h.signs) || h.Until.Index > applied {
 		return false, nil
 	}
-	if r.lacks(e.Proof, applied) {
+	if r.lacks(e.Proof, applied) || r.hasJumped(h, label) {
 		return false, nil
 	}
 	if h.Until.Index < applied {

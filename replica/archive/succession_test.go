@@ -185,3 +185,83 @@ func TestFollowerIgnoresOtherGroup(t *testing.T) {
 		}
 	})
 }
+
+// TestPausedGroupReclaimsItsArchive lets a restored group take the archive over, and keep running
+// while the original returns.
+func TestPausedGroupReclaimsItsArchive(t *testing.T) {
+	for name, c := range map[string]struct {
+		fence    bool
+		pause    time.Duration
+		writes   int
+		reclaims bool
+	}{
+		"test restore":          {false, time.Minute, 2, true},
+		"fenced":                {true, time.Minute, 2, false},
+		"no new writes":         {false, time.Minute, 0, false},
+		"established successor": {false, maxTestDuration + time.Hour, 2, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			store, original, restored := newMemory(), &member{first: 1}, &member{first: 1, boot: 1}
+			const restoredEntries = 10
+			for range restoredEntries {
+				restored.propose("b")
+			}
+			original.propose("a")
+			_, end := recorded(t, signed(store, original, "disk1"))
+			time.Sleep(time.Minute)
+			end()
+			if c.fence {
+				if err := Fence(t.Context(), store, restoredEntries); err != nil {
+					t.Fatal(err)
+				}
+			}
+			cfg := signed(store, restored, "disk2")
+			cfg.Succeeds, cfg.Interval = func(Mark) bool { return true }, 5*time.Second
+			successor, end := recorded(t, cfg)
+			defer end()
+			time.Sleep(c.pause)
+			for range c.writes {
+				original.propose("a")
+			}
+			r, end := recorded(t, signed(store, original, "disk1"))
+			defer end()
+			for range 10 { // neither group may displace the other again
+				time.Sleep(time.Minute)
+				restored.propose("b")
+			}
+			time.Sleep(time.Minute)
+			want, winner, loser := len(restored.entries), successor, r
+			if c.reclaims {
+				want, winner, loser = len(original.entries), r, successor
+			}
+			got, others := newest(t, store)
+			if got != want || len(others) > 2 || winner.Status().Problem != "" ||
+				loser.Status().Problem == "" {
+				t.Errorf("%s: %d entries, want %d; earlier histories %v; %+v; %+v", name, got, want,
+					others, winner.Status(), loser.Status())
+			}
+		})
+	}
+}
+
+func TestLabelJumpStartsANewHistory(t *testing.T) {
+	for writes, histories := range map[int]int{2: 1, 20: 2} {
+		synctest.Test(t, func(t *testing.T) {
+			store, m := newMemory(), &member{first: 1}
+			cfg := signed(store, m, "disk1")
+			cfg.LabelJump = 20
+			for _, n := range []int{1, writes} {
+				for range n {
+					m.propose("a")
+				}
+				_, end := recorded(t, cfg)
+				time.Sleep(time.Minute)
+				end()
+			}
+			c, err := Load(t.Context(), store)
+			if err != nil || len(c.Histories) != histories {
+				t.Errorf("after %d writes: %+v, %v", writes, c, err)
+			}
+		})
+	}
+}
