@@ -75,10 +75,13 @@ func PlanForced(ctx context.Context, member *node.Config) (*restore.Plan, error)
 	var members []store.Member
 	for _, m := range s.members {
 		id, _ := group.ParseMemberID(m.ID) // package inspect has formatted it
-		members = append(members, store.Member{ID: id, Name: m.Name, PeerURLs: m.PeerURLs})
+		members = append(members, store.Member{
+			ID: id, Name: m.Name, PeerURLs: m.PeerURLs, IsLearner: m.Learner,
+		})
 	}
 	clusters, err := logical.StoredEntries(vfs.Default, path)
-	plan := restore.ForcedPlan(path, self.Revision, self.witness, len(clusters) > 0 || err != nil)
+	plan := restore.ForcedPlan(path, self.Revision, dir.Identity.Member, members, self.witness,
+		len(clusters) > 0 || err != nil)
 	plan.Losses = append(plan.Losses, s.Losses(self)...)
 	return plan, member.CheckForceNewCluster(dir.Identity.Member, members)
 }
@@ -91,14 +94,16 @@ func planForcedEtcd(member *node.Config) (*restore.Plan, error) {
 	}
 	var members []store.Member
 	for _, m := range dir.Members {
-		members = append(members,
-			store.Member{ID: group.MemberID(m.ID), Name: m.Name, PeerURLs: m.PeerURLs})
+		members = append(members, store.Member{
+			ID: group.MemberID(m.ID), Name: m.Name, PeerURLs: m.PeerURLs, IsLearner: m.IsLearner,
+		})
 	}
 	status, err := dir.Database.Status(func(int64) {})
 	if err := errors.Join(err, dir.Close()); err != nil {
 		return nil, err
 	}
-	plan := restore.ForcedPlan(dir.Path, cmp.Or(status.Revision, 1), nil, false)
+	self := group.MemberID(dir.Log.Member)
+	plan := restore.ForcedPlan(dir.Path, cmp.Or(status.Revision, 1), self, members, nil, false)
 	plan.Warn("the member completes its migration from etcd, so etcd members cannot join it")
-	return plan, member.CheckForceNewCluster(group.MemberID(dir.Log.Member), members)
+	return plan, member.CheckForceNewCluster(self, members)
 }

@@ -30,7 +30,8 @@ func (s *Source) setLost(problem string) {
 // so they yield the data only if all of them are applied to the initial state.
 func hasWholeLog(r *inspect.Report, id datadir.Identity, founders []store.Member) bool {
 	return r.Log != nil && r.Log.First == 2 && uint64(r.Log.Entries)+1 >= r.Log.Last &&
-		!r.LogLost && handshake.BeganBlank(id) && membership.ClusterID(founders) == id.Cluster
+		!r.LogLost && !id.Forced && handshake.BeganBlank(id) &&
+		membership.ClusterID(founders) == id.Cluster
 }
 
 // setLostDatabase describes a member that has only its Raft log.

@@ -26,7 +26,7 @@ func (s *Server) newArchiver() *archiver.Archiver {
 		home = ""
 	}
 	to := *s.cfg.Archive
-	to.Succeeds = s.mayContinueArchive
+	to.Succeeds, to.LabelJump = s.mayContinueArchive, restore.RevisionBump
 	if s.cfg.Logical == nil { // a logical cluster has the root's retention
 		to.Members = s.memberNames
 	}

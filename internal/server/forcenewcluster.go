@@ -60,21 +60,23 @@ func (s *Server) prepareForceNewCluster(have *datadir.Identity) (*replica.Alone,
 			"applied-index", uint64(s.store.Position().Index),
 			"left-behind", strings.Join(others, ", "))
 		have.ForceNew = datadir.ForceNewStarted
+		have.Forced = have.Forced || len(others) > 0
 		return s.dir.Write(*have)
 	}
 	lineage := newDiskID()
 	if table.IsRehearsal() {
 		lineage = store.RehearsalLineage + lineage
 	}
-	return &replica.Alone{
-		Note: note, Context: store.EncodeMemberChange(store.MemberChange{Lineage: lineage}),
-	}, nil
+	change := store.MemberChange{Lineage: lineage, Bump: restore.RevisionBump}
+	return &replica.Alone{Note: note, Context: store.EncodeMemberChange(change)}, nil
 }
 
 // logForcedPlan logs what --force-new-cluster brings back.
 func (s *Server) logForcedPlan() {
-	plan := restore.ForcedPlan(s.cfg.DataDir, s.Local.Revision(), s.Local.MemberTable().Witness,
-		s.cfg.Hosted != nil && len(s.cfg.Hosted.Positions()) > 0)
+	table := s.Local.MemberTable()
+	hasClusters := s.cfg.Hosted != nil && len(s.cfg.Hosted.Positions()) > 0
+	plan := restore.ForcedPlan(s.cfg.DataDir, s.Local.Revision(), s.Local.ID(), table.Rows,
+		table.Witness, hasClusters)
 	encoded, _ := json.Marshal(plan) // it has only strings and numbers
 	s.cfg.Logger.Warn("recovery plan of --force-new-cluster", "plan", json.RawMessage(encoded))
 }

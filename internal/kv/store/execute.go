@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/membershippb"
@@ -213,9 +214,26 @@ func (a *applier) reconfigure(e *group.Entry) {
 	if resetsHash {
 		a.resetHash()
 	}
+	a.skipLostRevisions(e.Config)
 	if e.Local {
 		e.Results = []any{a.members.load()}
 	}
+}
+
+// skipLostRevisions applies MemberChange.Bump. A voter that --force-new-cluster removes may have
+// served later revisions, which must not get a second meaning. The compaction makes watchers read
+// their keys again.
+func (a *applier) skipLostRevisions(c *group.ConfigChange) {
+	change, _ := DecodeMemberChange(c.Change.Context) // CheckConfig has rejected an invalid one
+	isRemoved := func(id group.MemberID) bool { return !c.Config.Contains(id) }
+	removesVoter := slices.ContainsFunc(c.Before.Voters, isRemoved) ||
+		slices.ContainsFunc(c.Before.VotersOutgoing, isRemoved)
+	if change.Lineage == "" || change.Bump <= 0 || !removesVoter {
+		return
+	}
+	a.BumpRevision(change.Bump)
+	_ = a.Compact(a.Revision()) // the revision is valid, and finishBatch reports a disk error
+	a.compacted = true
 }
 
 // command checks and executes one command. If needResponse is false, it makes the changes but may

@@ -24,6 +24,9 @@ type MemberChange struct {
 	Promote bool `json:"promote,omitempty"`
 	// Lineage, if not empty, is the new lineage ID; see MemberTable.Lineage.
 	Lineage string `json:"lineage,omitempty"`
+	// Bump is added to the revision if the change sets Lineage and removes a voter. Such a change
+	// is never in the Raft log, and no other member applies it.
+	Bump int64 `json:"bump,omitempty"`
 	// ResetHash resets the rolling hash; see Store.AwaitsHashReset.
 	ResetHash bool `json:"settle,omitempty"`
 	// Witness, if not nil, is the new MemberTable.Witness. It requires feature level 1.

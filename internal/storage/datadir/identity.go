@@ -49,6 +49,9 @@ type Identity struct {
 	Removed bool
 	// ForceNew records the progress of --force-new-cluster. A start without that flag clears it.
 	ForceNew ForceNewPhase
+	// Forced is set once --force-new-cluster has removed members. The whole Raft log can then not
+	// replace the database, because it has no record of the jump of the revision.
+	Forced bool
 	// InitialState describes the data with which the member bootstrapped, in a form that the caller
 	// defines. It is empty if the member joined.
 	InitialState string
@@ -127,6 +130,7 @@ type identityLine struct {
 	Joined       bool          `json:"joined,omitempty"`
 	Removed      bool          `json:"removed,omitempty"`
 	ForceNew     ForceNewPhase `json:"alone,omitempty"`
+	Forced       bool          `json:"forced,omitempty"`
 	InitialState string        `json:"began,omitempty"`
 	Clusters     string        `json:"clustersPoint,omitempty"`
 	PeerURLs     string        `json:"peerURLs,omitempty"`
@@ -151,7 +155,7 @@ func (id Identity) encode() []byte {
 		Format: format, Cluster: strconv.FormatUint(id.Cluster, 16),
 		Member: id.Member.String(), Name: id.Name, Complete: id.Complete, Disk: id.Disk,
 		Joined: id.Joined, Removed: id.Removed, ForceNew: id.ForceNew,
-		InitialState: id.InitialState, Clusters: id.ClustersPoint,
+		InitialState: id.InitialState, Clusters: id.ClustersPoint, Forced: id.Forced,
 		PeerURLs: id.PeerURLs, LogDir: id.LogDir, Etcd: id.Etcd,
 		LogToken: id.LogToken, NextLogToken: id.NextLogToken,
 	}.encode()
@@ -203,7 +207,7 @@ func decodeIdentity(b []byte) (Identity, error) {
 	return Identity{
 		Cluster: cluster, Member: group.MemberID(member), Name: l.Name, Complete: l.Complete,
 		Disk: l.Disk, Joined: l.Joined, Removed: l.Removed, ForceNew: l.ForceNew,
-		InitialState: l.InitialState, ClustersPoint: l.Clusters,
+		InitialState: l.InitialState, ClustersPoint: l.Clusters, Forced: l.Forced,
 		PeerURLs: l.PeerURLs, LogDir: l.LogDir, Etcd: l.Etcd,
 		LogToken: l.LogToken, NextLogToken: l.NextLogToken,
 	}, nil

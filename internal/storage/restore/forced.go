@@ -1,16 +1,27 @@
 package restore
 
-import "github.com/kvorum/kvorum/internal/kv/store"
+import (
+	"slices"
 
-// ForcedPlan returns the plan of --force-new-cluster for a data directory, whose witness may be
-// nil. The rest of the Raft log is applied later, so the revision is a lower bound.
-func ForcedPlan(dir string, revision int64, w *store.WitnessSetting, hasClusters bool) *Plan {
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// ForcedPlan returns the plan of --force-new-cluster for the data directory of self, whose witness
+// may be nil. The rest of the Raft log is applied later, so the revision is a lower bound.
+func ForcedPlan(
+	dir string, revision int64, self group.MemberID, members []store.Member,
+	w *store.WitnessSetting, hasClusters bool,
+) *Plan {
 	plan := NewPlan()
 	root := plan.Stores[0]
 	root.Source, root.Revision, root.NextRevision = dir, revision, revision
 	plan.Losses = []string{"Writes that this member has not received do not come back."}
-	plan.Warn("the revisions of lost writes are issued again, and no archive is fenced: restart " +
-		"all clients, and keep the former members down")
+	isOtherVoter := func(m store.Member) bool { return m.ID != self && !m.IsLearner }
+	if slices.ContainsFunc(members, isOtherVoter) {
+		root.NextRevision += RevisionBump
+		plan.Warn("no archive is fenced: keep the former members down")
+	}
 	if w != nil && w.ID != 0 {
 		plan.Fences = []string{"the witness at " + w.Location}
 	}
