@@ -28,7 +28,9 @@ for endpoint in "${endpoints[@]}"; do
 	kvorum member list >/dev/null || continue
 	mkdir -p "$ETCD_SNAPSHOTS_DIR"
 	new=$ETCD_SNAPSHOTS_DIR/db-$(date -u +%Y-%m-%d_%H-%M)
-	kvorum snapshot save "$new"
+	# A snapshot that is stale or lacks logical clusters is kept, and fails the job after the cleanup.
+	status=0
+	kvorum snapshot save "$new" || status=$?
 	current=$(kvorum snapshot status "$new" -o json)
 	list_snapshots | sort -r | while read -r file; do
 		if [[ $file == "$new" ]] || ((limit-- > 0)); then
@@ -39,6 +41,6 @@ for endpoint in "${endpoints[@]}"; do
 			log "keeping $file: it is unreadable, or has writes that the cluster may lack"
 		fi
 	done
-	exit 0
+	exit "$status"
 done
 fail "no member with a quorum responded; no snapshot was saved"

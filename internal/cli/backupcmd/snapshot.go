@@ -65,6 +65,9 @@ type SnapshotStatus struct {
 }
 
 func (c *snapshotStatusCommand) run(cmd *cobra.Command, args []string) error {
+	if err := snapshotfile.CheckInput(args[0]); err != nil {
+		return fmt.Errorf("snapshot status: %w", err)
+	}
 	if snapshotfile.IsSet(args[0]) {
 		return c.runSet(cmd, args[0])
 	}

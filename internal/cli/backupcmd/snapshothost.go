@@ -13,11 +13,16 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/recovery/snapshotfile"
 	"github.com/kvorum/kvorum/internal/util/terminal"
+	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
 // saveHost saves the backup of an application built on package host, from the first endpoint that
 // delivers one.
 func (c *snapshotSaveCommand) saveHost(ctx context.Context, cmd *cobra.Command, path string) error {
+	if path == snapshotfile.StandardStream {
+		return usage.Errorf("snapshot save: the backup of an application built on package host " +
+			"can be verified only in a file: specify a file name")
+	}
 	cfg, err := c.connect.Config(c.connect.List())
 	if err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -31,8 +32,9 @@ import (
 type snapshotSaveCommand struct {
 	connect clientflags.Flags
 	output  terminal.OutputFlag
-	all     bool
 	cluster cmdutil.ClusterFlag
+
+	all, rootOnly, stale bool
 }
 
 func newSnapshotSaveCommand() *cobra.Command {
@@ -44,11 +46,15 @@ func newSnapshotSaveCommand() *cobra.Command {
 continues to accept writes.
 
 The snapshot comes from the first endpoint that a quorum confirms to be current. If there is none,
-the command saves what a member has, and warns that the snapshot may be stale. After a crash, it
-also reports the number of the member's last Raft log entries that no leader has confirmed.
+the command saves what a member has, and exits with status 1 unless you pass --stale. After a crash,
+it also reports the number of the member's last Raft log entries that no leader has confirmed.
 
-FILE has no data of logical clusters. With --all, FILE is a new directory that receives one snapshot
-of the root and one of each logical cluster. The exit status is then 1 if any of them is missing.
+FILE has no data of logical clusters. If there are any, the exit status is 1 unless you pass
+--root-only. With --all, FILE is a new directory that receives one snapshot of the root and one of
+each logical cluster. The exit status is then 1 if any of them is missing.
+
+If FILE is -, the snapshot goes to standard output, and the summary to standard error. Check the
+exit status, because a failure leaves the output incomplete.
 
 FILE is verified and never incomplete. Without --all, it then replaces an existing FILE. If that
 holds another cluster or later writes, it is renamed to FILE.kept-CLUSTER-ID instead. Three such
@@ -58,6 +64,7 @@ If the process is killed, it leaves a FILE.part-... file, which you can delete.
 --timeout limits the wait for the member's first response, not the whole transfer.`,
 		Example: `  kvorum snapshot save backup.db
   kvorum snapshot save --endpoints 10.0.0.1:2379 backup.db -o json
+  kvorum snapshot save - | gzip > backup.db.gz
   kvorum snapshot save --cluster a a.db
   kvorum snapshot save --all backup-2026-12-20`,
 		Args: suggest.Exact("FILE"),
@@ -67,6 +74,10 @@ If the process is killed, it leaves a FILE.part-... file, which you can delete.
 	c.output.Add(cmd)
 	cmd.Flags().BoolVar(&c.all, "all", false,
 		"save the root and every logical cluster into a new directory")
+	cmd.Flags().BoolVar(&c.rootOnly, "root-only", false,
+		"succeed although the snapshot lacks the data of logical clusters")
+	cmd.Flags().BoolVar(&c.stale, "stale", false,
+		"succeed without a quorum, although the snapshot may lack acknowledged writes")
 	return c.cluster.Add(cmd)
 }
 
@@ -84,9 +95,27 @@ type savedSnapshot struct {
 	LeftOut []string `json:"left_out,omitempty"`
 }
 
+// checkArguments rejects a FILE that does not fit the flags.
+func (c *snapshotSaveCommand) checkArguments(cmd *cobra.Command, path string) error {
+	toOutput := path == snapshotfile.StandardStream
+	switch {
+	case c.all && c.cluster != "":
+		return usage.Errorf("--all and --cluster are mutually exclusive")
+	case c.rootOnly && (c.all || c.cluster != ""):
+		return usage.Errorf("--root-only excludes --all and --cluster")
+	case path == "":
+		return usage.Errorf("FILE is empty: specify a file, or - for standard output")
+	case toOutput && c.all:
+		return usage.Errorf("--all cannot write to standard output: specify a new directory")
+	case toOutput && terminal.Is(cmd.OutOrStdout()):
+		return usage.Errorf("standard output is a terminal: redirect it, or specify a file")
+	}
+	return nil
+}
+
 func (c *snapshotSaveCommand) run(cmd *cobra.Command, args []string) error {
-	if c.all && c.cluster != "" {
-		return usage.Errorf("snapshot save: --all and --cluster are mutually exclusive")
+	if err := c.checkArguments(cmd, args[0]); err != nil {
+		return fmt.Errorf("snapshot save: %w", err)
 	}
 	conn, err := c.connect.Client()
 	if err != nil {
@@ -103,7 +132,10 @@ func (c *snapshotSaveCommand) run(cmd *cobra.Command, args []string) error {
 	} else if err != nil {
 		return fmt.Errorf("snapshot save: %w", err)
 	}
-	s := snapshotSaver{conn: conn, stale: true, bar: terminal.NewProgress(cmd.ErrOrStderr())}
+	s := snapshotSaver{
+		conn: conn, stale: true, bar: terminal.NewProgress(cmd.ErrOrStderr()),
+		out: cmd.OutOrStdout(),
+	}
 	if current := c.findCurrent(ctx); current != nil {
 		defer current.Close()
 		s.conn, s.stale = current, false
@@ -111,6 +143,12 @@ func (c *snapshotSaveCommand) run(cmd *cobra.Command, args []string) error {
 	if isRoot := s.listClusters(ctx, c.connect.Timeout); c.all && !isRoot {
 		return usage.Errorf("snapshot save: --all requires the endpoints of a root cluster, but " +
 			"these belong to a logical cluster, etcd or an old release")
+	}
+	// Without a file, the catalog in the snapshot cannot be read back.
+	needsList := args[0] == snapshotfile.StandardStream && c.cluster == "" && !c.rootOnly
+	if needsList && s.listErr != nil {
+		return fmt.Errorf("snapshot save: failed to check for logical clusters: %w: save to a "+
+			"file, or pass --root-only", s.listErr)
 	}
 	save := s.saveRoot
 	if c.all {
@@ -122,7 +160,7 @@ func (c *snapshotSaveCommand) run(cmd *cobra.Command, args []string) error {
 	}
 	saved, err := save(ctx, args[0])
 	if s.bar.End(); len(saved) > 0 {
-		err = errors.Join(err, c.print(cmd, saved))
+		err = errors.Join(err, c.print(cmd, saved), c.checkComplete(saved))
 	} else if ctx.Err() != nil {
 		return errNothingSaved
 	}
@@ -163,17 +201,20 @@ func (c *snapshotSaveCommand) findCurrent(ctx context.Context) *client.Client {
 }
 
 func (c *snapshotSaveCommand) print(cmd *cobra.Command, saved []savedSnapshot) error {
+	out := cmd.OutOrStdout()
+	if saved[0].File == snapshotfile.StandardStream {
+		out = cmd.ErrOrStderr()
+	}
 	for _, s := range saved {
 		if !c.output.JSON() {
 			// The format of etcd 3.5 and earlier has no storage version.
-			fmt.Fprintf(cmd.OutOrStdout(), "saved %s, %s, version %s\n", s.File,
+			fmt.Fprintf(out, "saved %s, %s, version %s\n", s.File,
 				terminal.Size(s.SizeBytes), cmp.Or(s.Version, "before 3.6"))
 		}
 		warnKept(cmd, s.File, s.Kept)
-		if s.Stale {
+		if s.Stale && c.stale {
 			fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: %s may be stale, because no quorum "+
-				"confirmed it: check \"kvorum status\", and pass all members to --endpoints\n",
-				s.File)
+				"confirmed it\n", s.File)
 		}
 		if s.Unconfirmed > 0 {
 			fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: %s lacks the last %s from before the "+
@@ -181,19 +222,32 @@ func (c *snapshotSaveCommand) print(cmd *cobra.Command, saved []savedSnapshot) e
 				"which \"kvorum recover\" restores every entry\n", s.File,
 				textutil.Pluralize(s.Unconfirmed, "Raft log entry"))
 		}
-		if len(s.LeftOut) > 0 && !c.all {
-			fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: %s leaves out the data of %s: for a "+
-				"complete backup, run \"kvorum snapshot save --all DIRECTORY\"\n", s.File,
-				textutil.Pluralize(len(s.LeftOut), "logical cluster"))
-		}
 	}
 	switch {
 	case !c.output.JSON():
 		return nil
 	case c.all:
-		return terminal.PrintJSON(cmd.OutOrStdout(), saved)
+		return terminal.PrintJSON(out, saved)
 	}
-	return terminal.PrintJSON(cmd.OutOrStdout(), saved[0])
+	return terminal.PrintJSON(out, saved[0])
+}
+
+// checkComplete returns an error if the snapshots may lack acknowledged writes, unless the flags
+// accept that. The files are kept, because they may be the best backup that can still be made.
+func (c *snapshotSaveCommand) checkComplete(saved []savedSnapshot) (err error) {
+	for _, s := range saved {
+		if s.Stale && !c.stale {
+			err = errors.Join(err, fmt.Errorf("%s may be stale, because no quorum confirmed it: "+
+				"check \"kvorum status\", and pass all members to --endpoints, or accept it with "+
+				"--stale", s.File))
+		}
+		if len(s.LeftOut) > 0 && !c.all && !c.rootOnly {
+			err = errors.Join(err, fmt.Errorf("%s leaves out the data of %s: for a complete "+
+				"backup, run \"kvorum snapshot save --all DIRECTORY\", or accept it with "+
+				"--root-only", s.File, textutil.Pluralize(len(s.LeftOut), "logical cluster")))
+		}
+	}
+	return err
 }
 
 // warnKept reports that the previous file at path was renamed, unless kept is nil.
@@ -216,6 +270,10 @@ type snapshotSaver struct {
 	bar   *terminal.Progress
 	// listed has the names of the logical clusters, which the snapshots of release 0.3.0 lack.
 	listed []string
+	// listErr is set if it is unknown whether there are logical clusters.
+	listErr error
+	// out receives the snapshot whose path is snapshotfile.StandardStream.
+	out io.Writer
 }
 
 // listClusters reports false if the member cannot have logical clusters.
@@ -228,7 +286,11 @@ func (s *snapshotSaver) listClusters(ctx context.Context, timeout time.Duration)
 			s.listed = append(s.listed, c.Settings.GetName())
 		}
 	}
-	return status.Code(err) != codes.Unimplemented
+	if status.Code(err) == codes.Unimplemented {
+		return false
+	}
+	s.listErr = err
+	return true
 }
 
 func (s *snapshotSaver) saveRoot(ctx context.Context, path string) ([]savedSnapshot, error) {
@@ -237,9 +299,11 @@ func (s *snapshotSaver) saveRoot(ctx context.Context, path string) ([]savedSnaps
 		return nil, err
 	}
 	names := slices.Clone(s.listed)
-	entries, _ := snapshotfile.Clusters(path) // the file is valid even if a newer release wrote it
-	for _, e := range entries {
-		names = append(names, e.Name)
+	if path != snapshotfile.StandardStream {
+		entries, _ := snapshotfile.Clusters(path) // it is valid even if a newer release wrote it
+		for _, e := range entries {
+			names = append(names, e.Name)
+		}
 	}
 	slices.Sort(names)
 	saved.Stale, saved.LeftOut = s.stale, slices.Compact(names)
@@ -319,7 +383,7 @@ func (s *snapshotSaver) download(
 		return saved, err
 	}
 	defer stream.Close()
-	saved.Saved, err = snapshotfile.Save(func() (*pb.SnapshotResponse, error) {
+	next := func() (*pb.SnapshotResponse, error) {
 		piece, err := stream.Next()
 		if err != nil {
 			return nil, err
@@ -329,6 +393,11 @@ func (s *snapshotSaver) download(
 		}
 		saved.Unconfirmed = max(saved.Unconfirmed, maintenance.UnconfirmedOf(piece))
 		return piece, nil
-	}, path, s.bar.Show)
+	}
+	if path == snapshotfile.StandardStream {
+		saved.Saved, err = snapshotfile.Copy(next, s.out, s.bar.Show)
+	} else {
+		saved.Saved, err = snapshotfile.Save(next, path, s.bar.Show)
+	}
 	return saved, err
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/terminal"
+	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
 // partSuffix marks an incomplete file. A random string follows it, because two processes may save
@@ -52,6 +53,29 @@ func Save(next Stream, path string, show ProgressFunc) (saved *Saved, err error)
 	}
 	saved.Kept = kept
 	return saved, nil
+}
+
+// StandardStream is the file name that stands for standard output or standard input.
+const StandardStream = "-"
+
+// Copy writes a snapshot stream to out. After an error, out has an incomplete or corrupt snapshot.
+func Copy(next Stream, out io.Writer, show ProgressFunc) (*Saved, error) {
+	return receive(next, out, StandardStream, show)
+}
+
+// CheckInput rejects a path that cannot be a snapshot file or a directory of them. A snapshot is
+// not read in order, so it cannot come from a pipe. The caller reports a path that does not exist.
+func CheckInput(path string) error {
+	if path == "" {
+		return usage.Errorf("the name of the snapshot is empty: specify a file")
+	}
+	info, err := os.Stat(path)
+	isStream := err == nil && !info.Mode().IsRegular() && !info.IsDir()
+	if isStream || path == StandardStream {
+		return usage.Errorf("cannot read a snapshot from standard input, a pipe or a device (%s): "+
+			"write it to a file, and specify that", path)
+	}
+	return nil
 }
 
 // replace durably replaces path with the temporary file that write fills.
@@ -110,7 +134,8 @@ func checkReplaced(path string) error {
 	case info.IsDir():
 		return errDirectory(path)
 	}
-	return fmt.Errorf("%s is a device, a pipe or a socket: specify a regular file", path)
+	return fmt.Errorf("%s is a device, a pipe or a socket: specify a regular file, or - for "+
+		"standard output", path)
 }
 
 // isDescriptorLink reports whether path is a symlink to a file descriptor of the calling process.
@@ -180,12 +205,15 @@ func receive(
 
 // checkFreeSpace returns an error if the file would not fit on its disk.
 func checkFreeSpace(path string, needBytes int64) error {
-	usage, err := durable.DiskUsage(vfs.Default, filepath.Dir(path))
-	if err != nil || uint64(needBytes) <= usage.AvailBytes {
+	if path == StandardStream {
+		return nil
+	}
+	disk, err := durable.DiskUsage(vfs.Default, filepath.Dir(path))
+	if err != nil || uint64(needBytes) <= disk.AvailBytes {
 		return nil // if the free space is unknown, the write reports a full disk
 	}
 	return fmt.Errorf("not enough disk space in %s: %d bytes required, %d available: free up "+
-		"space, or specify another path", filepath.Dir(path), needBytes, usage.AvailBytes)
+		"space, or specify another path", filepath.Dir(path), needBytes, disk.AvailBytes)
 }
 
 // Open opens a snapshot file. The returned function closes it.
