@@ -256,9 +256,12 @@ type ClusterRestorePoint struct {
 	UnixNanos int64  `protobuf:"varint,3,opt,name=unix_nanos,json=unixNanos,proto3" json:"unix_nanos,omitempty"`
 	// Makes the new cluster replace the old one, whose settings it inherits. The old cluster is
 	// deleted once the new one is ready. The settings of the request must be empty.
-	InPlace       bool `protobuf:"varint,4,opt,name=in_place,json=inPlace,proto3" json:"in_place,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	InPlace bool `protobuf:"varint,4,opt,name=in_place,json=inPlace,proto3" json:"in_place,omitempty"`
+	// Restores the users, roles and authentication state of that point, instead of keeping the latest
+	// ones. Releases up to 0.7.0 always do.
+	ReviveRevokedAccess bool `protobuf:"varint,5,opt,name=revive_revoked_access,json=reviveRevokedAccess,proto3" json:"revive_revoked_access,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *ClusterRestorePoint) Reset() {
@@ -315,6 +318,13 @@ func (x *ClusterRestorePoint) GetUnixNanos() int64 {
 func (x *ClusterRestorePoint) GetInPlace() bool {
 	if x != nil {
 		return x.InPlace
+	}
+	return false
+}
+
+func (x *ClusterRestorePoint) GetReviveRevokedAccess() bool {
+	if x != nil {
+		return x.ReviveRevokedAccess
 	}
 	return false
 }
@@ -1725,13 +1735,14 @@ const file_kvorum_clusters_proto_rawDesc = "" +
 	"\bsnapshot\x18\b \x01(\fR\bsnapshot\x123\n" +
 	"\adry_run\x18\t \x01(\v2\x1a.kvorum.v1.ClusterSettingsR\x06dryRun\x12#\n" +
 	"\rroot_password\x18\n" +
-	" \x01(\tR\frootPassword\"\x85\x01\n" +
+	" \x01(\tR\frootPassword\"\xb9\x01\n" +
 	"\x13ClusterRestorePoint\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x1d\n" +
 	"\n" +
 	"unix_nanos\x18\x03 \x01(\x03R\tunixNanos\x12\x19\n" +
-	"\bin_place\x18\x04 \x01(\bR\ainPlace\"|\n" +
+	"\bin_place\x18\x04 \x01(\bR\ainPlace\x122\n" +
+	"\x15revive_revoked_access\x18\x05 \x01(\bR\x13reviveRevokedAccess\"|\n" +
 	"\x15ClusterCreateResponse\x12\x1a\n" +
 	"\bprogress\x18\x01 \x01(\tR\bprogress\x123\n" +
 	"\acluster\x18\x02 \x01(\v2\x19.kvorum.v1.LogicalClusterR\acluster\x12\x12\n" +

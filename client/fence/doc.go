@@ -12,6 +12,6 @@
 // kvorum elector. This package starts no goroutines.
 //
 // Tokens are revisions, so restoring a cluster from a backup must raise the revision, as kvorum
-// restore and kvorum snapshot restore --bump-revision do. Otherwise a guard rejects the new
-// leader, and must be reset after all previous leaders have stopped.
+// restore and kvorum snapshot restore do by default. Otherwise a guard rejects the new leader, and
+// must be reset after all previous leaders have stopped.
 package fence

@@ -94,7 +94,7 @@ func TestReleasedSnapshot(t *testing.T) {
 			content := gunzip(t, filepath.Join(release, "snapshot.db.gz"))
 			must(t)(nil, os.WriteFile(file, content, 0o600))
 			mustRun(t, nil, "snapshot status "+file,
-				"import etcd-snapshot "+file+" --data-dir "+dir)
+				"import etcd-snapshot "+file+" --bump-revision 0 --data-dir "+dir)
 			state, _, _ := strings.Cut(readFile(t, filepath.Join(release, "state.txt")),
 				releasedMembers)
 			openReleased(t, dir, state)

@@ -62,7 +62,9 @@ func TestRestoreAllStores(t *testing.T) {
 	expect(t, 1, a.command("snapshot", "save", "--all", set+"-open"), "restricts access")
 	expect(t, 1, []string{"snapshot", "status", set + "-open"}, "shop-")
 	secure(a) // like the creation, it leaves the root at revision 3
-	expect(t, 0, a.command("snapshot", "save", set+".db", login), "1 logical cluster")
+	expect(t, 1, a.command("snapshot", "save", set+".db", login), "saved", "1 logical cluster")
+	expect(t, 1, a.command("snapshot", "save", "-", login), "1 logical cluster")
+	expect(t, 0, a.command("snapshot", "save", set+".db", login, "--root-only"))
 	expect(t, 0, a.command("snapshot", "save", "--all", set, login))
 	expect(t, 0, []string{"snapshot", "status", set}, "shop-")
 	expect(t, 0, shop.command("put", "last", "1", login))
@@ -70,7 +72,9 @@ func TestRestoreAllStores(t *testing.T) {
 	awaitArchived(t, parts[0], 3)
 	dryRun := []string{"restore", "--from", place, "--dry-run", "--all"}
 	eventually(t, append(dryRun, "--rev=3"), "authentication on")
-	expect(t, 0, append(dryRun, "--rev=2"), "full access", "shop: created after")
+	expect(t, 0, append(dryRun, "--rev=2"), "latest users and roles are kept",
+		"shop: created after")
+	expect(t, 0, append(dryRun, "--rev=2", "--revive-revoked-access"), "authentication off")
 
 	rebuild := func(args ...string) {
 		t.Helper()
@@ -94,7 +98,7 @@ func TestRestoreAllStores(t *testing.T) {
 	a.halt()
 	expect(t, 0, a.recoverWith("--from=a", "--fence", "--yes"), "This is a rehearsal")
 	a.start(t)
-	rebuild("restore", "--from", place, "--all", "--fence", "--rev=3")
+	rebuild("restore", "--from", place, "--all", "--fence", "--rev=3", "--yes")
 	if r := runLine(t, "", a.command("status", login)...); strings.Contains(r.errOut, "rehearsal") {
 		t.Errorf("the status after a real restore is %v", r)
 	}
@@ -130,7 +134,9 @@ func TestRecoverAllStores(t *testing.T) {
 	a.halt()
 	b.halt()
 	eventually(t, c.recoverWith("--dry-run"), "pass --all")
-	expect(t, 0, c.command("snapshot", "save", "--all", filepath.Join(dir, "stale")),
+	expect(t, 1, c.command("snapshot", "save", "--all", filepath.Join(dir, "kept")), "--stale")
+	expect(t, 0, []string{"snapshot", "status", filepath.Join(dir, "kept")})
+	expect(t, 0, c.command("snapshot", "save", "--all", "--stale", filepath.Join(dir, "stale")),
 		"root.db may be stale", "shared-")
 	expect(t, 0, c.recoverWith("--all", "--yes", "--at-restart"), "Restart the member")
 	c.halt()

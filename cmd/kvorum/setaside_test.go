@@ -20,18 +20,19 @@ func TestRestoreOnlyTheRoot(t *testing.T) {
 	a.start(t)
 	shop, file := createTenant(t, a, "shop"), filepath.Join(dir, "root.db")
 	expect(t, 0, a.command("put", "k", "saved"))
-	expect(t, 0, a.command("snapshot", "save", file))
+	expect(t, 0, a.command("snapshot", "save", file, "--root-only"))
 	expect(t, 0, a.command("put", "k", "mistake"))
 	expect(t, 0, shop.command("put", "later", "kept"))
 	setAside := []string{"set-aside", filepath.Join(dir, "a")}
 	restore := []string{
 		"snapshot", "restore", file, a.args[1], a.args[2], "--initial-cluster=a=" + peer,
+		"--bump-revision=100",
 	}
 	expect(t, exitUsage, setAside, "stop the member")
 	expect(t, exitUsage, []string{"set-aside", dir}, "--data-dir")
-	for _, wrong := range []string{"", filepath.Join(dir, "a", "member", "snap", "kvorum")} {
-		expect(t, exitUsage, []string{"set-aside", wrong}, "is not a data directory")
-	}
+	expect(t, exitUsage, []string{"set-aside", ""}, "is empty")
+	expect(t, exitUsage, []string{"set-aside", filepath.Join(dir, "a", "member", "snap", "kvorum")},
+		"is not a data directory")
 	expect(t, exitUsage, restore, "kvorum set-aside")
 	expect(t, 0, append(setAside, "--at-restart"), "1 logical cluster stays")
 	a.halt()
@@ -68,9 +69,17 @@ func TestRestoreOnlyTheRoot(t *testing.T) {
 	expect(t, 0, append(setAside, "--config-file="+config, "--dry-run"), "(root): this may be")
 	expect(t, 0, append(setAside, "--all"), "Moved")
 	expect(t, 0, append(restore, "--bump-revision=4000000000"), "shop: set aside with --all")
+	a.run(t)
+	awaitResult(t, 0, a.command("get", "k"), "saved")
+	a.halt()
 	expect(t, 0, setAside, "Moved")
 	expect(t, 0, append(restore, "--bump-revision=1000000000", "--dry-run"),
 		"reached revision 4000000002", "--bump-revision 5000000000")
+	withPeer := []string{
+		"snapshot", "restore", file, a.args[1], a.args[2], "--dry-run",
+		"--initial-cluster=a=" + peer + ",b=http://10.0.0.2:2380",
+	}
+	expect(t, exitUsage, withPeer, "every member with --bump-revision 5000000000")
 	r := expect(t, 0, append(restore, "--bump-revision=5000000000"))
 	if strings.Contains(r.errOut, "reached revision") {
 		t.Error("with the suggested bump:", r)

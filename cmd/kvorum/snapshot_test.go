@@ -62,11 +62,8 @@ func TestSnapshotStatusAndImport(t *testing.T) {
 		t.Errorf("%+v: %+v, %v", r, status, err)
 	}
 	data := filepath.Join(dir, "data")
-	if r := runLine(t, "", "snapshot", "restore", file, "--data-dir", data); r.status != 0 ||
-		!strings.Contains(r.out,
-			"500 revisions, 0 leases, 0 users and 0 roles into "+data+": revision 501") {
-		t.Errorf("%+v", r)
-	}
+	expect(t, 0, []string{"snapshot", "restore", file, "--data-dir", data, "--bump-revision=0"},
+		"500 revisions, 0 leases, 0 users and 0 roles into "+data+": revision 501")
 	// A member reads a whole segment when it starts, so a larger one can exceed its memory budget.
 	segments, err := filepath.Glob(filepath.Join(data, "*", "*.log"))
 	if err != nil || len(segments) != 1 {

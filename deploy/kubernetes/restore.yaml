@@ -42,6 +42,7 @@ spec:
             # - --at=2026-12-20T14:03:07Z              # defaults to the latest point in time
             - --all
             - --fence=false                            # true if the old cluster is given up
+            # - --yes                                  # with --fence, once the old cluster is stopped
             # - --rehearsal                            # for a test
             - --data-dir=/data
             - --name=kvorum-0

@@ -123,7 +123,8 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 		Source: &restore.Archive{
 			Store: c.resources.archiveOf(source), Point: pointOf(from), Progress: progress,
 		},
-		Highest: restore.Highest{Revision: tenant.RevisionFloor()},
+		Highest:      restore.Highest{Revision: tenant.RevisionFloor()},
+		ReviveAccess: from.ReviveRevokedAccess,
 		Review: func(l *restore.Loaded) error { // in place, MustBeClosed applies instead
 			c.restoredBytes = l.Store.SizeBytes()
 			opens := l.Reopens && !l.Store.Auth().Enabled() && !from.InPlace
@@ -145,6 +146,8 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 			endUnknown = !led
 		}
 		latest = c.roster.awaitArchive(ctx, source)
+	} else if tenant[0].live() && !from.ReviveRevokedAccess {
+		c.roster.awaitArchive(ctx, tenant[0]) // for the latest users and roles
 	}
 	result, err := c.run(ctx, cfg, job)
 	if errors.Is(err, errOpenRoot) {
@@ -204,8 +207,7 @@ func (c *creation) importSnapshot(ctx context.Context, cfg server.Config, path s
 	}
 	result.Source = "the snapshot"
 	if req.BumpRevision == 0 {
-		c.plan.Losses = append(c.plan.Losses, "The revisions of later writes are issued again, "+
-			"unless you pass --bump-revision.")
+		c.plan.Losses = append(c.plan.Losses, "The revisions of later writes are issued again.")
 	}
 	return nil
 }
@@ -220,7 +222,7 @@ func (c *creation) run(
 	}
 	result := &restore.Store{Name: c.draft.Name, Action: restore.Restore}
 	job.Plan, c.plan.Stores = &c.plan, []*restore.Store{result}
-	c.plan.Losses = []string{"Later writes, and later changes of users, do not come back."}
+	c.plan.Losses = []string{"Later writes do not come back."}
 	if old := c.draft.Replaces; old != 0 {
 		c.plan.Losses = append(c.plan.Losses, fmt.Sprintf("The running cluster (%x) is deleted. "+
 			"Its data is kept for %d days.", old, DefaultKeep/(24*time.Hour)))

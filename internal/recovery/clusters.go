@@ -256,12 +256,15 @@ func (c Clusters) restoreHere(
 ) {
 	whole, s := c.Job.Plan, c.note(e, restore.Restore, "")
 	job.Plan = &restore.Plan{Stores: []*restore.Store{s}, Rehearsal: whole.Rehearsal}
-	job.Revisions = c.Job.Revisions
+	job.Revisions, job.ReviveAccess = c.Job.Revisions, c.Job.ReviveAccess
 	job.Highest.Raise(restore.Highest{Revision: max(e.FirstRevision, e.LastRevision)})
 	if f := c.Job.Fencing; f == nil {
 		job.Fencing = nil
 	} else if job.Fencing == nil { // no survey has looked for the cluster's witness
 		job.Fencing = &restore.Fencing{By: f.By, Provider: f.Provider, WitnessPath: f.WitnessPath}
+	}
+	if f := c.Job.Fencing; f != nil {
+		job.Fencing.AllowUnfenced = f.AllowUnfenced
 	}
 	if f := c.Job.Fencing; f != nil && f.Archive != nil {
 		job.Fencing.Archive = e.Archive(f.Archive)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -34,7 +35,7 @@ type clusterCreateCommand struct {
 	revision              uint64
 	password              secret.Value
 	skipHash              *bool
-	dryRun                bool
+	dryRun, reviveAccess  bool
 }
 
 func newClusterCreateCommand() *cobra.Command {
@@ -75,15 +76,17 @@ background, provided that its data has arrived. "kvorum cluster list" shows the 
 	f.StringSliceVar(&c.req.Machines, "machines", nil,
 		"names of the root's members that host the cluster, the preferred leader first")
 	f.StringVar(&c.snapshot, "from-snapshot", "",
-		"etcd or Kvorum snapshot file to start with; its revisions are kept")
+		"etcd or Kvorum snapshot file to start with; the revision is increased")
 	f.Int64Var(&c.req.BumpRevision, "bump-revision", 0, "with --from-snapshot, increase the "+
-		"revision by this amount; use it if the old cluster accepted later writes")
+		"revision by exactly this amount; 0 keeps the history, and issues later revisions again "+
+		"(default: a safe amount)")
 	c.skipHash = snapshotfile.AddSkipHash(f)
 	f.StringVar(&c.restore, "from-archive", "", "name or ID of a logical cluster, which may be "+
 		"deleted, whose continuous backup to restore; the revision is increased")
 	f.StringVar(&c.at, "at", "", "with --from-archive, the point in time (default: the latest)")
 	f.Uint64Var(&c.revision, "rev", 0, "with --from-archive, the revision (0: the latest)")
 	cmdutil.AliasFlag(cmd, "revision", "rev")
+	backupcmd.AddReviveAccessFlag(cmd, &c.reviveAccess)
 	f.BoolVar(&c.dryRun, "dry-run", false, "print the plan of the restore, but change nothing")
 	return cmd
 }
@@ -92,7 +95,7 @@ background, provided that its data has arrived. "kvorum cluster list" shows the 
 func (c *clusterCreateCommand) readFlags(cmd *cobra.Command, name string) (err error) {
 	for _, pair := range [][2]string{
 		{"at", "from-archive"}, {"rev", "from-archive"}, {"bump-revision", "from-snapshot"},
-		{"skip-hash-check", "from-snapshot"},
+		{"skip-hash-check", "from-snapshot"}, {"revive-revoked-access", "from-archive"},
 	} {
 		if cmd.Flags().Changed(pair[0]) && !cmd.Flags().Changed(pair[1]) {
 			return usage.Errorf("--%s requires --%s", pair[0], pair[1])
@@ -140,7 +143,9 @@ func (c *clusterCreateCommand) readCommonFlags(cmd *cobra.Command, name string) 
 		return nil
 	}
 	p, err := backupcmd.RestorePoint(c.revision, c.at)
-	c.req.Restore = &clusterspb.ClusterRestorePoint{Cluster: c.restore, Revision: p.Label}
+	c.req.Restore = &clusterspb.ClusterRestorePoint{
+		Cluster: c.restore, Revision: p.Label, ReviveRevokedAccess: c.reviveAccess,
+	}
 	if !p.Time.IsZero() {
 		c.req.Restore.UnixNanos = p.Time.UnixNano()
 	}
@@ -157,7 +162,7 @@ func (c *clusterCreateCommand) run(cmd *cobra.Command, args []string) error {
 // send executes the request, and prints its plan and its result.
 func (c *clusterCreateCommand) send(cmd *cobra.Command) error {
 	operation := "cluster " + cmd.Name()
-	file, err := c.openSnapshot()
+	file, err := c.openSnapshot(cmd)
 	if err != nil {
 		return fmt.Errorf("%s: %w", operation, err)
 	}
@@ -241,17 +246,28 @@ func (c *clusterCreateCommand) report(
 	return nil
 }
 
-// openSnapshot returns nil without --from-snapshot. It rejects a file of another format before it
-// is uploaded.
-func (c *clusterCreateCommand) openSnapshot() (*os.File, error) {
+// openSnapshot completes the request, and returns nil without --from-snapshot. It rejects a file of
+// another format before it is uploaded.
+func (c *clusterCreateCommand) openSnapshot(cmd *cobra.Command) (*os.File, error) {
 	if c.snapshot == "" {
 		return nil, nil
 	}
-	_, done, err := snapshotfile.Open(c.snapshot, *c.skipHash)
+	if err := snapshotfile.CheckInput(c.snapshot); err != nil {
+		return nil, err
+	}
+	r, done, err := snapshotfile.Open(c.snapshot, *c.skipHash)
 	if err != nil {
 		return nil, err
 	}
-	done()
+	defer done()
+	if !cmd.Flags().Changed("bump-revision") {
+		last, err := r.LastRevision()
+		if err != nil {
+			return nil, err
+		}
+		// Nothing records an earlier restore of this file, but the clock exceeds its revisions.
+		c.req.BumpRevision = max(restore.RevisionBump, restore.ClockRevision(time.Now())-last)
+	}
 	info, err := os.Stat(c.snapshot)
 	if err != nil {
 		return nil, err

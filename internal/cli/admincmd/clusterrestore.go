@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/internal/cli/backupcmd"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -17,7 +18,8 @@ func newClusterRestoreCommand() *cobra.Command {
 		Use:   "restore NAME",
 		Short: "Restore a logical cluster to a point in time",
 		Long: `Restore a logical cluster from its continuous backup. It keeps its name, port, TLS names and other
-settings, and gets a new ID and a higher revision. Users are restored together with the keys.
+settings, and gets a new ID and a higher revision. If authentication is enabled, it also keeps its
+latest users and roles.
 
 The running cluster serves clients until the restored one is ready. It is then deleted, and its data
 is kept for 7 days. To undo a restore, specify the earlier ID as NAME.
@@ -50,6 +52,7 @@ To restore a copy next to the running cluster, use "kvorum cluster create COPY -
 		"names of the machines that host the cluster, if the placement must change")
 	f.Var(&c.password, "root-password", "enable authentication with this "+
 		"password for the user root; - reads it from the terminal or standard input")
+	backupcmd.AddReviveAccessFlag(cmd, &c.reviveAccess)
 	f.BoolVar(&c.dryRun, "dry-run", false, "print the plan, but change nothing")
 	return cmd
 }

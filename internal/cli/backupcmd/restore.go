@@ -58,15 +58,17 @@ func NewRestoreCommand() *cobra.Command {
 		Short: "Restore a data directory from an archive, to a point in time",
 		Long: `Create the data directory for a member of a new cluster from an archive (the continuous backup that
 members write with --archive). By default, the latest point in time is restored; select an earlier
-one with --rev or --at. Keys, leases, users and roles are restored. With --all, so is every
-logical cluster, with its name, port and quota.
+one with --rev or --at. Keys and leases are restored. With --all, so is every logical cluster, with
+its name, port and quota. If authentication is enabled in the latest state, that state's users and
+roles are kept.
 
 The plan is printed first. --dry-run stops there, and needs space for the root's database in
 $TMPDIR.
 
 The command only reads the archive. If the new cluster replaces the old one, pass --fence, so that
 old members can no longer use the archive or the witness. For a test, pass --rehearsal instead.
---all requires one of the two, or --fence=false.
+--all requires one of the two, or --fence=false. If the old cluster has written to the archive in
+the last minute, --fence requires a confirmation or --yes.
 
 The data directory must be empty or not exist; "kvorum set-aside" prepares one that has data. It
 becomes usable only when the restore is complete and synced to disk. Then start the member with
@@ -168,7 +170,7 @@ func (c *restoreCommand) restore(source *restore.Archive) (err error) {
 	if c.fence {
 		job.Fencing = &restore.Fencing{
 			Archive: source.Store, By: group.MemberID(id.Cluster), WitnessPath: c.Cfg.Witness,
-			Provider: witness.Provider{},
+			Provider: witness.Provider{}, AllowUnfenced: c.AllowUnfenced,
 		}
 	}
 	job.Review = func(l *restore.Loaded) error { return c.review(l, source) }

@@ -32,6 +32,9 @@ const restoreGC = 50
 type RestoreRun struct {
 	Output            terminal.OutputFlag
 	DryRun, Rehearsal bool
+	// Yes skips the confirmation.
+	Yes bool
+	AcceptedRisks
 
 	Cmd *cobra.Command
 	Cfg server.Config
@@ -43,12 +46,30 @@ type RestoreRun struct {
 	shown int
 }
 
-// AddFlags defines the output flag, --dry-run and --rehearsal on cmd.
+// AcceptedRisks are the flags that turn a safeguard of a restore off.
+type AcceptedRisks struct {
+	// ReviveAccess is restore.Job.ReviveAccess, and AllowUnfenced that field of restore.Fencing.
+	ReviveAccess  bool `json:"reviveAccess"`
+	AllowUnfenced bool `json:"allowUnfenced"`
+}
+
+// AddReviveAccessFlag defines --revive-revoked-access on cmd.
+func AddReviveAccessFlag(cmd *cobra.Command, value *bool) {
+	cmd.Flags().BoolVar(value, "revive-revoked-access", false, "restore the backup's users, roles "+
+		"and authentication state instead of keeping the latest ones")
+}
+
+// AddFlags defines the flags that every kind of restore has on cmd.
 func (r *RestoreRun) AddFlags(cmd *cobra.Command) {
 	r.Output.Add(cmd)
 	cmd.Flags().BoolVar(&r.DryRun, "dry-run", false, "print the plan, but change nothing")
 	cmd.Flags().BoolVar(&r.Rehearsal, "rehearsal", false,
 		"create a test cluster that never uses an archive or a witness, whatever its flags")
+	cmd.Flags().BoolVar(&r.Yes, "yes", false,
+		"skip the confirmation prompt, which fails without a terminal")
+	cmd.Flags().BoolVar(&r.AllowUnfenced, "allow-unfenced", false,
+		"continue if a fence fails, although former members could then form a second cluster")
+	AddReviveAccessFlag(cmd, &r.ReviveAccess)
 }
 
 // Begin prepares a job for a member, and limits the memory of the process until end is called.
@@ -56,7 +77,7 @@ func (r *RestoreRun) Begin(
 	cmd *cobra.Command, flags *config.Config, cfg server.Config,
 ) (end func()) {
 	r.Cmd, r.Cfg, r.Bar = cmd, cfg, terminal.NewProgress(cmd.ErrOrStderr())
-	r.flags, r.Job = flags, &restore.Job{Plan: restore.NewPlan()}
+	r.flags, r.Job = flags, &restore.Job{Plan: restore.NewPlan(), ReviveAccess: r.ReviveAccess}
 	r.Job.Plan.Rehearsal = r.Rehearsal
 	r.Job.CompareWithKept(vfs.Default, cfg.DataDir)
 	r.Cfg.Store.Fatal = func(err error) { // exits, because the caller may hold locks
@@ -101,8 +122,8 @@ func (r *RestoreRun) PrintPlan(out io.Writer) {
 	r.shown = len(r.Job.Plan.Warnings)
 }
 
-// approveFence prints the plan of a new cluster, and prompts on a terminal if that would fence one
-// that may be running. former is that cluster's ID, and lastWrite the end of its archive.
+// approveFence prints the plan of a new cluster, and has it confirmed if that would fence one that
+// may be running. former is that cluster's ID, and lastWrite the end of its archive.
 func (r *RestoreRun) approveFence(target restore.Member, former uint64, lastWrite time.Time) error {
 	fences, age := r.Job.Fencing != nil, time.Since(lastWrite).Round(time.Second)
 	if fences && len(target.Members) > 1 && former == target.Identity().Cluster {
@@ -116,11 +137,10 @@ func (r *RestoreRun) approveFence(target restore.Member, former uint64, lastWrit
 			"--fence ends its backup", age)
 	}
 	r.PrintPlan(r.planOutput())
-	in, isFile := r.Cmd.InOrStdin().(*os.File)
-	if mayRun && !r.DryRun && isFile && terminal.Is(in) && terminal.Is(r.Cmd.ErrOrStderr()) {
-		return cmdutil.Confirm(r.Cmd, false, "Make sure that the old cluster is stopped.")
+	if !mayRun || r.DryRun {
+		return nil
 	}
-	return nil
+	return cmdutil.Confirm(r.Cmd, r.Yes, "Make sure that the old cluster is stopped.")
 }
 
 // PrintWarnings prints the warnings that arose after the plan was printed.
@@ -179,6 +199,7 @@ func (r *RestoreRun) Create(target restore.Member) error {
 	if err != nil {
 		return fmt.Errorf("%w: set TMPDIR to a directory with space for the database", err)
 	}
+	r.Job.HasPeers = len(target.Members) > 1
 	target.Store.Dir = datadir.StatePath(target.Store.FS, dir)
 	return errors.Join(r.Job.DryRun(ctx, target.Store), os.RemoveAll(dir))
 }

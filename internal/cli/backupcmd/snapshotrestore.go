@@ -52,9 +52,11 @@ func NewSnapshotRestoreCommand() *cobra.Command {
 file of a stopped etcd. If FILE is a directory from "kvorum snapshot save --all DIR", the logical
 clusters are restored too.
 
-Keys with their retained revisions, leases, users and roles are restored. The membership and alarms
-of the old cluster are not. The data directory must be empty or not exist; "kvorum set-aside"
-prepares one that has data. It becomes usable only when the restore is complete and synced to disk.
+Keys, leases, users and roles are restored. The membership and alarms of the old cluster are not.
+Later users and roles are kept if --archive, or data that was set aside, has a record of them.
+
+The data directory must be empty or not exist; "kvorum set-aside" prepares one that has data. It
+becomes usable only when the restore is complete and synced to disk.
 If the restore fails or is interrupted, run it again.
 The plan is printed first; --dry-run stops there, and needs space for the database in $TMPDIR.
 
@@ -62,15 +64,13 @@ For a cluster of several members, run the command once per member, with the same
 --initial-cluster and --initial-cluster-token, and with that member's --name. Then start each
 member by passing the same flags to "kvorum serve".
 
-If the old cluster accepted writes after the snapshot, pass --bump-revision, with the same
-value for every member. Without it, revisions go backward: watches and caches can miss
-changes, and fencing tokens are issued twice. The bump must exceed the number of writes
-since the snapshot. It also compacts the history, so that watching clients read again.
+The revision increases by at least 1000000000, and the history is compacted, so that fencing tokens
+never go backward and watching clients read their keys again. To keep the snapshot's revisions and
+history, for example because no write followed it, pass --bump-revision 0.
 
 If the new cluster replaces the old one, pass --fence, so that old members can no longer use the
 witness that the snapshot names, or the archive in --archive. For a test, pass --rehearsal instead.`,
 		Example: `  kvorum snapshot restore backup.db --data-dir /var/lib/kvorum/data
-  kvorum snapshot restore backup.db --data-dir /var/lib/kvorum/data --bump-revision 1000000000
   kvorum snapshot restore backup.db --name a --data-dir /var/lib/kvorum/data --initial-cluster-token moved \
     --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380`,
 		Args: suggest.Exact("FILE"),
@@ -80,7 +80,7 @@ witness that the snapshot names, or the archive in --archive. For a test, pass -
 	member, skipHash := addNewMemberFlags(cmd), snapshotfile.AddSkipHash(cmd.Flags())
 	readBump, readFence := addBumpFlags(cmd.Flags()), addFenceFlags(cmd, run)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		bump, err := readBump()
+		revisions, err := readBump()
 		if err != nil {
 			return err
 		}
@@ -92,7 +92,7 @@ witness that the snapshot names, or the archive in --archive. For a test, pass -
 		if run.Job.Fencing, err = readFence(); err != nil {
 			return err
 		}
-		if err := importSnapshot(run, args[0], *skipHash, bump); err != nil {
+		if err := importSnapshot(run, args[0], *skipHash, revisions); err != nil {
 			return fmt.Errorf("snapshot restore: %w", err)
 		}
 		return nil
@@ -116,7 +116,10 @@ func addFenceFlags(cmd *cobra.Command, run *RestoreRun) func() (*restore.Fencing
 		case !*fence:
 			return nil, nil
 		}
-		f = &restore.Fencing{Provider: witness.Provider{}, WitnessPath: run.Cfg.Witness}
+		f = &restore.Fencing{
+			Provider: witness.Provider{}, WitnessPath: run.Cfg.Witness,
+			AllowUnfenced: run.AllowUnfenced,
+		}
 		if *location != "" {
 			f.Archive, err = open(*location)
 		}
@@ -124,32 +127,33 @@ func addFenceFlags(cmd *cobra.Command, run *RestoreRun) func() (*restore.Fencing
 	}
 }
 
-// addBumpFlags adds the revision flags of etcdutl snapshot restore, and returns a
-// function that reads the bump. etcdutl requires both flags; here each implies the other.
-func addBumpFlags(flags *pflag.FlagSet) func() (int64, error) {
-	bump := flags.Int64("bump-revision", 0,
-		"increase the revision by this amount; implies --mark-compacted")
-	compact := flags.Bool("mark-compacted", false, fmt.Sprintf(
-		"compact all revisions before the bumped one; implies --bump-revision %d",
-		restore.RevisionBump))
-	return func() (int64, error) {
+// addBumpFlags adds the revision flags of etcdutl snapshot restore, and returns a function that
+// reads them. etcdutl requires both flags; here each implies the other.
+func addBumpFlags(flags *pflag.FlagSet) func() (restore.Revisions, error) {
+	bump := flags.Int64("bump-revision", 0, "increase the revision by exactly this amount; 0 "+
+		"keeps the history, and issues later revisions again (default: a safe amount)")
+	compact := flags.Bool("mark-compacted", true,
+		"compact all revisions before the bumped one; false implies --bump-revision 0")
+	return func() (restore.Revisions, error) {
+		r := restore.Revisions{Exact: flags.Changed("bump-revision") || !*compact, Bump: *bump}
 		switch {
 		case *bump < 0 || *bump >= restore.MaxRevision:
-			return 0, usage.Errorf("snapshot restore: --bump-revision %d is out of range: use a "+
-				"positive "+
-				"number such as %d", *bump, restore.RevisionBump)
-		case *compact && !flags.Changed("bump-revision"):
-			return restore.RevisionBump, nil
-		case flags.Changed("mark-compacted") && *compact != (*bump > 0):
-			return 0, usage.Errorf("snapshot restore: --bump-revision %d contradicts "+
-				"--mark-compacted=%t: "+
-				"omit one of them", *bump, *compact)
+			return r, usage.Errorf("snapshot restore: --bump-revision %d is out of range: use a "+
+				"positive number such as %d", *bump, restore.RevisionBump)
+		case r.Exact && flags.Changed("mark-compacted") && *compact != (*bump > 0):
+			return r, usage.Errorf("snapshot restore: --bump-revision %d contradicts "+
+				"--mark-compacted=%t: omit one of them", *bump, *compact)
 		}
-		return *bump, nil
+		return r, nil
 	}
 }
 
-func importSnapshot(run *RestoreRun, path string, skipHash bool, bump int64) error {
+func importSnapshot(
+	run *RestoreRun, path string, skipHash bool, revisions restore.Revisions,
+) error {
+	if err := snapshotfile.CheckInput(path); err != nil {
+		return err
+	}
 	file := &etcdmigrate.SnapshotFile{
 		FS: vfs.Default, Path: path, SkipHash: skipHash, Show: run.Bar.Show,
 	}
@@ -164,7 +168,8 @@ func importSnapshot(run *RestoreRun, path string, skipHash bool, bump int64) err
 		return fmt.Errorf("%s is a directory without root.db: specify a file or, for an "+
 			"archive, run \"kvorum restore\"", path)
 	}
-	if _, err := file.Describe(run.Cmd.Context()); errors.Is(err, etcdsnap.ErrNotSnapshot) {
+	extent, err := file.Describe(run.Cmd.Context())
+	if errors.Is(err, etcdsnap.ErrNotSnapshot) {
 		return err
 	}
 	target, err := server.RestoreTarget(run.Cfg)
@@ -172,20 +177,29 @@ func importSnapshot(run *RestoreRun, path string, skipHash bool, bump int64) err
 		return err
 	}
 	job, root := run.Job, run.Job.Plan.Stores[0]
-	job.Source, job.Revisions = file, restore.Revisions{Exact: true, Bump: bump}
+	if len(target.Members) == 1 {
+		// Nothing may record an earlier restore of this file. The clock exceeds its revisions, but
+		// members that are restored separately would not agree on the time.
+		revisions.AtLeast = restore.ClockRevision(time.Now())
+	}
+	job.Source, job.Revisions = file, revisions
 	if f := job.Fencing; f != nil && f.Archive != nil {
-		job.Later = append(job.Later, &restore.Archive{Store: f.Archive})
+		job.Later = append(job.Later, &restore.Archive{
+			Store: f.Archive, Target: target,
+			Point: archive.Point{Label: uint64(max(extent.Revision, 1))},
+		})
 	}
 	job.Review = func(l *restore.Loaded) error {
-		if bump == 0 {
-			job.Plan.Warn("the cluster will continue from revision %d. If clients have seen later "+
-				"revisions, their watches can miss changes and fencing tokens go backward. In "+
-				"that case, run \"kvorum set-aside DIR\", and restore with --bump-revision %d",
-				root.Revision, restore.RevisionBump)
+		if !revisions.Exact && !run.Rehearsal && root.NextRevision <= l.Reached {
+			return usage.Errorf("data that was set aside on this machine has reached revision %d, "+
+				"so clients would see revisions twice: restore every member with --bump-revision "+
+				"%d", l.Reached, l.SafeBump())
 		}
-		job.Plan.Losses = []string{"A snapshot has no later writes, and no later changes of " +
-			"users. The next revision must exceed all that clients have seen, including those " +
-			"of an earlier restore."}
+		job.Plan.Losses = []string{"Writes after the snapshot do not come back."}
+		if root.NextRevision == root.Revision {
+			job.Plan.Losses = append(job.Plan.Losses, "Their revisions are issued again, so "+
+				"watches can miss changes, and fencing tokens can go backward.")
+		}
 		lastWrite, err := reviewImportFence(run, l, target)
 		if err != nil {
 			return err
@@ -205,7 +219,7 @@ func importSnapshot(run *RestoreRun, path string, skipHash bool, bump int64) err
 		Revisions: has.Changes, Leases: has.Leases, Users: has.Users, Roles: has.Roles,
 		Plan: job.Plan,
 	}
-	if bump > 0 {
+	if root.NextRevision > root.Revision {
 		out.CompactRevision = out.Revision
 	}
 	return run.report(out, fmt.Sprintf(

@@ -117,8 +117,8 @@ func runElectorGuard(cmd *cobra.Command, args []string) error {
 	}
 	guard, err := fence.Lock(args[0], token)
 	if errors.Is(err, fence.ErrOld) {
-		return fmt.Errorf("guard: %w; if the cluster was restored from a backup without "+
-			"--bump-revision, stop all previous leaders and then delete %s", err, args[0])
+		return fmt.Errorf("guard: %w; if the cluster was restored without a higher "+
+			"revision, stop all previous leaders and then delete %s", err, args[0])
 	}
 	if err != nil {
 		return fmt.Errorf("guard: %w", err)

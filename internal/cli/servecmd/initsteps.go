@@ -41,7 +41,7 @@ func printRestoreSteps(out io.Writer, result provision.Result) {
 	for _, m := range result.Members {
 		peers = append(peers, m.Name+"="+m.PeerURL())
 	}
-	restore := "kvorum snapshot restore BACKUP --bump-revision 1000000000"
+	restore := "kvorum snapshot restore BACKUP"
 	if archive := result.Settings["archive"]; archive != "" {
 		restore = "kvorum restore --from " + cmdutil.ShellWord(archive) + " --all --fence"
 	}

@@ -44,7 +44,8 @@ After your confirmation, the member becomes a single-member cluster with the new
 previous data is kept in a subdirectory. The revision increases by 1000000000, so revisions and
 fencing tokens never go back, and watching clients read their keys again. Start the member as usual,
 or with --start, and add the other members with --join. A witness is fenced, so that the former
-members cannot form a quorum with it.
+members cannot form a quorum with it. If a fence fails, so does the recovery, unless you pass
+--allow-unfenced.
 
 With --fence, which --all, --cluster and --at-restart imply, the archive is fenced too. To test a
 recovery on a copy of a data directory, pass --rehearsal, which fences nothing.
@@ -74,7 +75,6 @@ procedures.`,
 	f.StringVar(&c.Cluster, "cluster", "", "recover only the logical cluster with this name")
 	f.IntVar(&c.pid, "pid", 0, "take the flags of kvorum serve from this process in a container")
 	f.BoolVar(&c.atRestart, "at-restart", false, "let the member recover when it next starts")
-	f.BoolVar(&c.yes, "yes", false, "skip the confirmation prompt; required without a terminal")
 	f.BoolVar(&c.start, "start", false, "run the member in the foreground after the recovery")
 	f.StringVar(&c.From, "from", "",
 		"use this source even if it is not the newest: a member name, a directory, or \"archive\"")
@@ -119,9 +119,9 @@ func (f *memberFlag) Set(value string) error {
 type recoverCommand struct {
 	backupcmd.RestoreRun
 	recoverChoices
-	yes, start, atRestart bool
-	pid                   int
-	args                  []string
+	start, atRestart bool
+	pid              int
+	args             []string
 
 	// confirmed, if set, is the result of sources for the plan that the operator has confirmed.
 	confirmed []string

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
+	"github.com/kvorum/kvorum/internal/cli/backupcmd"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
@@ -46,6 +47,7 @@ type restartRequest struct {
 	// SetAside selects kvorum set-aside. The remaining fields are those of kvorum recover.
 	SetAside bool `json:"setAside"`
 	recoverChoices
+	backupcmd.AcceptedRisks
 	Confirmed []string `json:"confirmed"`
 }
 
@@ -94,7 +96,9 @@ func isConfirmed(sources, confirmed []string) bool {
 
 // requestRecovery implements --at-restart.
 func (c *recoverCommand) requestRecovery() error {
-	request := restartRequest{recoverChoices: c.recoverChoices, Confirmed: c.sources()}
+	request := restartRequest{
+		recoverChoices: c.recoverChoices, AcceptedRisks: c.AcceptedRisks, Confirmed: c.sources(),
+	}
 	if err := request.save(c.Cfg.DataDir); err != nil {
 		return err
 	}
@@ -163,8 +167,9 @@ func (r restartRequest) execute(
 		return err
 	}
 	c := &recoverCommand{
-		recoverChoices: r.recoverChoices, yes: true, start: true, out: cmd.ErrOrStderr(),
-		confirmed: r.Confirmed,
+		recoverChoices: r.recoverChoices, start: true, out: cmd.ErrOrStderr(),
+		RestoreRun: backupcmd.RestoreRun{Yes: true, AcceptedRisks: r.AcceptedRisks},
+		confirmed:  r.Confirmed,
 	}
 	return errors.Join(c.recover(cmd, flags, member), os.Remove(begun),
 		durable.SyncDir(vfs.Default, cfg.DataDir))

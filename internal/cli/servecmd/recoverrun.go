@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
@@ -98,6 +97,9 @@ func (c *recoverCommand) inspect(member *node.Config) (survey *recovery.Survey, 
 func (c *recoverCommand) plan(survey *recovery.Survey) error {
 	job, root := c.Job, c.Job.Plan.Stores[0]
 	job.Fencing, job.Highest = survey.Fencing(c.Fence), survey.Highest
+	if job.Fencing != nil {
+		job.Fencing.AllowUnfenced = c.AllowUnfenced
+	}
 	job.Plan.Rehearsal = survey.Rehearsal
 	source, refused := survey.Choose(c.From)
 	c.result.Procedure = survey.Diagnose(refused)
@@ -113,8 +115,6 @@ func (c *recoverCommand) plan(survey *recovery.Survey) error {
 		return refused
 	default:
 		job.Source = survey.Data(source, cmdutil.ByteProgress(c.Bar, "restored"))
-		// This excludes the survivors, whose later changes can be in the source's Raft log.
-		job.EstimateAccess(c.Cmd.Context(), vfs.Default)
 		job.Later = append(job.Later, survey.Later(source)...)
 		c.previews = survey.NeedsPreview(source) && !c.atRestart
 		c.leavesWrites = survey.LeavesWritesBehind(source)
@@ -179,10 +179,29 @@ func (c *recoverCommand) approve() error {
 		fmt.Fprintf(c.out, "Plan: turn %q into a single-member cluster with the data of %s.\n",
 			c.Cfg.Name, c.result.From)
 	}
+	unfenced := c.checkWitness()
+	if unfenced != nil && c.DryRun {
+		c.Job.Plan.Warn("%v", unfenced)
+	}
 	if c.PrintPlan(c.out); c.DryRun {
 		return nil
 	}
-	return cmdutil.Confirm(c.Cmd, c.yes, "Make sure that the lost members stay down.")
+	if unfenced != nil {
+		return unfenced
+	}
+	return cmdutil.Confirm(c.Cmd, c.Yes, "Make sure that the lost members stay down.")
+}
+
+// checkWitness returns an error if the survey shows that the root's fence will fail. With
+// --at-restart, the fence itself would report that only in the member's log.
+func (c *recoverCommand) checkWitness() error {
+	w, f := c.result.Survey.Witness, c.Job.Fencing
+	mustFence := f != nil && !f.AllowUnfenced && c.Job.Plan.Stores[0].Action == restore.Restore
+	if !mustFence || w == nil || w.State != string(recovery.Unreachable) {
+		return nil
+	}
+	return fmt.Errorf("cannot fence the witness at %s (%s). %s", w.Location, w.Problem,
+		restore.UnfencedRemedy)
 }
 
 func (c *recoverCommand) recoverInPlace(survey *recovery.Survey) (err error) {

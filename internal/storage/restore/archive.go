@@ -49,6 +49,8 @@ type selection struct {
 	end      archive.Mark
 	latest   bool
 	warnings []string
+	// awaitsTarget is set if the newest history was left out; see Archive.awaitsTarget.
+	awaitsTarget bool
 }
 
 // Describe implements Source.
@@ -69,7 +71,7 @@ func (a *Archive) locate(c *archive.Catalog) (s selection) {
 			s.warnings = append(s.warnings, fmt.Sprintf("other members of this cluster have "+
 				"already started, and reached revision %d. To replace that cluster instead of "+
 				"completing it, choose a new --initial-cluster-token", h.Until.Label))
-			c = &archive.Catalog{Histories: c.Histories[:i]}
+			c, s.awaitsTarget = &archive.Catalog{Histories: c.Histories[:i]}, true
 			break
 		}
 		s.Highest.Raise(Highest{Revision: int64(h.Until.Label), Index: h.Until.Index})

@@ -87,14 +87,14 @@ func TestRestorePoint(t *testing.T) {
 		}{
 			"no point":         {archive.Point{}, false, 3, ""},
 			"last revision":    {archive.Point{Label: 3}, false, 3, ""},
-			"earlier revision": {archive.Point{Label: 2}, false, 2, "full access"},
+			"earlier revision": {archive.Point{Label: 2}, false, 2, "enabled authentication"},
 			"future revision":  {archive.Point{Label: 4}, false, 0, ""},
-			"earlier time":     {archive.Point{Time: early}, true, 3, "full access"},
+			"earlier time":     {archive.Point{Time: early}, true, 3, "enabled authentication"},
 			"future time":      {archive.Point{Time: late}, false, 0, ""},
 			"at or before":     {archive.Point{Time: late}, true, 3, ""},
 		} {
 			source := &Archive{Store: from, Point: c.point, AtOrBefore: c.atOrBefore}
-			j, latest := &Job{Plan: NewPlan(), Source: source}, c.warning == ""
+			j, latest := &Job{Plan: NewPlan(), Source: source, ReviveAccess: true}, c.warning == ""
 			s, estimateErr := j.Plan.Stores[0], j.Estimate(t.Context())
 			estimate, err := s.Revision, j.DryRun(t.Context(), options(vfs.NewMem(), "new"))
 			if c.revision == 0 {

@@ -12,6 +12,7 @@ import (
 func (j *Job) CreateDatabase(
 	ctx context.Context, opts store.Options, pos group.Position, members []store.Member,
 ) error {
+	j.HasPeers = len(members) > 1
 	loaded, err := j.load(ctx, opts)
 	if err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -22,8 +23,7 @@ type Witness struct {
 }
 
 // Fencing keeps the members of the former cluster, if they return, from forming a quorum with its
-// witness and from writing to its archive. Either may have been lost with them, so a failure to
-// reach it is a warning. A nil Fencing does nothing.
+// witness and from writing to its archive. A nil Fencing does nothing.
 type Fencing struct {
 	// Archive is nil if there is none.
 	Archive archive.Store
@@ -32,6 +32,9 @@ type Fencing struct {
 	By group.MemberID
 	// Exclusive fails the job with witnessctl.ErrFenced if another recovery was first.
 	Exclusive bool
+	// AllowUnfenced turns a failure into a warning. The witness or the archive may have been lost
+	// with the members.
+	AllowUnfenced bool
 	// Provider accesses the witnesses. The caller passes it so that this package does not link S3.
 	Provider witnessctl.Provider
 	// WitnessPath is the member's --witness, which is an alternative path to the record.
@@ -111,6 +114,8 @@ func (f *Fencing) fenceWitnesses(ctx context.Context, p *Plan) error {
 		switch {
 		case f.Exclusive && errors.Is(err, witnessctl.ErrFenced):
 			return err
+		case err != nil && !f.AllowUnfenced && !isOnlyFenced(err):
+			return fmt.Errorf("%s. %s", textutil.OneLine(err.Error()), UnfencedRemedy)
 		case err != nil:
 			p.Warn("%s", textutil.OneLine(err.Error()))
 			p.dropFence(w.describe())
@@ -121,15 +126,37 @@ func (f *Fencing) fenceWitnesses(ctx context.Context, p *Plan) error {
 	return nil
 }
 
-func (f *Fencing) fenceArchive(ctx context.Context, p *Plan) {
+// isOnlyFenced reports whether an earlier recovery has fenced every witness for which
+// witnessctl.Fence has returned err. None of them votes then.
+func isOnlyFenced(err error) bool {
+	all := []error{err}
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		all = joined.Unwrap()
+	}
+	return !slices.ContainsFunc(all, func(err error) bool {
+		return !errors.Is(err, witnessctl.ErrFenced)
+	})
+}
+
+// UnfencedRemedy ends the error of a recovery that cannot fence the former cluster.
+const UnfencedRemedy = "Make it writable from this machine, and run the command again. If it is " +
+	"lost, keep the former members down, and pass --allow-unfenced"
+
+func (f *Fencing) fenceArchive(ctx context.Context, p *Plan) error {
 	if f == nil || f.Archive == nil {
-		return
+		return nil
 	}
-	if err := archive.Fence(ctx, f.Archive, uint64(p.Stores[0].NextRevision)); err != nil {
-		p.Warn("failed to fence the archive (%s): keep the former members down",
-			textutil.OneLine(err.Error()))
-		p.dropFence(f.describeArchive())
+	err := archive.Fence(ctx, f.Archive, uint64(p.Stores[0].NextRevision))
+	if err == nil {
+		return nil
 	}
+	failure := fmt.Sprintf("failed to fence the archive (%s)", textutil.OneLine(err.Error()))
+	if !f.AllowUnfenced {
+		return fmt.Errorf("%s. %s", failure, UnfencedRemedy)
+	}
+	p.Warn("%s: keep the former members down", failure)
+	p.dropFence(f.describeArchive())
+	return nil
 }
 
 func (p *Plan) dropFence(failed string) {

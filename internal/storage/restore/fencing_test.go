@@ -1,8 +1,10 @@
 package restore
 
 import (
+	"context"
 	"errors"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -18,6 +20,11 @@ func TestUnreachableWitnessIsNotReportedAsFenced(t *testing.T) {
 	f.AddWitness(Witness{1, &store.WitnessSetting{ID: 2,
 		Location: filepath.Join(t.TempDir(), "gone")}})
 	plan.Fences = f.describe()
+	err := f.fenceWitnesses(t.Context(), plan)
+	if err == nil || !strings.Contains(err.Error(), "--allow-unfenced") {
+		t.Errorf("by default: got %v", err)
+	}
+	f.AllowUnfenced = true
 	if err := f.fenceWitnesses(t.Context(), plan); err != nil || f.WitnessFenced ||
 		len(plan.Warnings) != 1 || len(plan.Fences) > 0 {
 		t.Errorf("fenced: %t, plan: %+v, error: %v", f.WitnessFenced, plan, err)
@@ -77,6 +84,29 @@ func TestArchiveFenceRequiresAHigherRevision(t *testing.T) {
 			fenced, want := after.Objects > before.Objects, bump > 0
 			if (failure == nil) != want || fenced != want || len(j.Plan.Warnings) > 0 {
 				t.Errorf("bump %d: fenced: %t, %q, %v", bump, fenced, j.Plan.Warnings, failure)
+			}
+		}
+	})
+}
+
+// readOnly is an archive that rejects new objects.
+type readOnly struct{ archive.Store }
+
+func (readOnly) Create(context.Context, string, []byte) error { return errors.New("read-only") }
+
+func TestFailedArchiveFenceStopsTheRestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		from, m := newArchive(t), bootstrap(t)
+		m.record(from, "old", twoPuts)
+		m.DataDir = "new"
+		for _, allowed := range []bool{false, true} {
+			j := &Job{
+				Plan: NewPlan(), Source: &Archive{Store: from},
+				Fencing: &Fencing{Archive: readOnly{from}, AllowUnfenced: allowed},
+			}
+			err := m.Create(t.Context(), j)
+			if (err == nil) != allowed || (allowed && !hasOnly(j.Plan.Warnings, "read-only")) {
+				t.Errorf("allowed: %t, warnings %q, %v", allowed, j.Plan.Warnings, err)
 			}
 		}
 	})

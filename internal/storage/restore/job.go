@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -64,8 +65,17 @@ type Loaded struct {
 	Warnings     []string
 	// Salvaged is nil unless the source is corrupt.
 	Salvaged *Salvaged
-	// Reopens is set by the job if Store grants access that a later state had revoked.
+	// Reopens is set by the job if Store grants access that a later state had revoked, which
+	// requires Job.ReviveAccess.
 	Reopens bool
+	// Reached is set by the job to the highest revision that any source or evidence has reached.
+	Reached int64
+}
+
+// SafeBump returns a Revisions.Bump that exceeds l.Reached, or 0 if there is none.
+func (l *Loaded) SafeBump() int64 {
+	safe, _ := Revisions{}.next(l.Revision, l.Reached)
+	return max(safe-l.Revision, 0)
 }
 
 // Job is the recovery of one store.
@@ -80,6 +90,11 @@ type Job struct {
 	Archived int64
 	// Later lists other copies of the store that may be newer than Source.
 	Later []Evidence
+	// ReviveAccess restores the users and roles of Source even if later ones are known.
+	ReviveAccess bool
+	// HasPeers is set if other members of the new cluster are restored separately. The result must
+	// then not depend on this machine's directories, or on the time.
+	HasPeers bool
 	// Fencing is nil if the former cluster is not fenced.
 	Fencing *Fencing
 	// Review, if set, is called when the source has been read, and nothing else has changed. It may
@@ -162,37 +177,40 @@ func (j *Job) load(ctx context.Context, opts store.Options) (*Loaded, error) {
 // assess fills in the plan from the database. It is the one place that compares the access and the
 // revisions of the result with those that clients have seen.
 func (j *Job) assess(l *Loaded, later []laterAuth) error {
+	if err := j.keepAccess(l, later); err != nil {
+		return err
+	}
 	own, s := settingsOf(l.Store, l.Cluster), j.Plan.Stores[0]
 	j.Fencing.AddWitness(own.Witness, l.Outside.Witness)
 	l.Revision = l.Store.Revision()
+	var reached int64
+	for _, other := range later {
+		reached = max(reached, other.reached, other.highest)
+		if !other.isLocal || !j.HasPeers {
+			j.Highest.Raise(Highest{Revision: max(other.reached, other.highest)})
+		}
+		if other.catalog != nil {
+			l.LaterCatalog = other.catalog
+		}
+	}
 	if err := j.decide(l.Extent); err != nil {
 		return err
 	}
+	l.Reached = max(reached, j.Highest.Revision)
 	s.Salvaged = l.Salvaged
 	s.Contents = &Contents{
 		Keys: l.Store.Keys(), Leases: l.Store.LeaseCount(), Users: len(own.Auth.Users),
 		Roles: len(own.Auth.Roles), Auth: own.Auth.Enabled,
 	}
-	reopened := reopenedAccess(own.Auth, l.Outside.Auth)
-	reached := j.Highest.Revision
-	for _, other := range later {
-		reached = max(reached, other.reached) // only to warn: each member has other evidence
-		if other.catalog != nil {
-			l.LaterCatalog = other.catalog
-		}
-		reopened = append(reopened, other.reopenedBy(own.Auth)...)
-	}
-	l.Reopens = len(reopened) > 0
-	for _, warning := range append(l.Warnings, reopened...) {
+	for _, warning := range l.Warnings {
 		j.Plan.Warn("%s", warning)
 	}
 	if start := j.Revisions.Start; start != 0 && s.NextRevision != start {
 		j.Plan.Warn("the snapshot's revision is ahead of the clock, so an earlier restore may " +
 			"have used the same revisions; check the clock and restart the clients")
 	}
-	safe, _ := Revisions{}.next(s.Revision, reached) // 0 if there is none
-	j.Plan.checkRevision(s, reached, fmt.Sprintf("if this cluster replaces it, raise the revision "+
-		"on every member (for a snapshot, with --bump-revision %d)", max(safe-s.Revision, 0)))
+	j.Plan.checkRevision(s, l.Reached, fmt.Sprintf("if this cluster replaces it, raise the "+
+		"revision on every member (for a snapshot, with --bump-revision %d)", l.SafeBump()))
 	return nil
 }
 
@@ -228,6 +246,5 @@ func (j *Job) prepare(
 	if err := j.Plan.CreateClusters(ctx, clustersDir); err != nil {
 		return err
 	}
-	j.Fencing.fenceArchive(ctx, j.Plan)
-	return context.Cause(ctx)
+	return cmp.Or(j.Fencing.fenceArchive(ctx, j.Plan), context.Cause(ctx))
 }

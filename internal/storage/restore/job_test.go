@@ -23,14 +23,14 @@ func TestReviewSeesLaterCopies(t *testing.T) {
 			warnings int
 		}{
 			"empty archive": {&Archive{Store: newArchive(t)}, 0},
-			"archive":       {&Archive{Store: later}, 1},     // access
+			"archive":       {&Archive{Store: later}, 2},     // access and revision
 			"directory":     {Directory{Path: m.DataDir}, 2}, // access and revision
 		} {
 			reopens, rejected := false, errors.New("rejected")
 			j := &Job{
 				Plan: NewPlan(), Source: &Archive{Store: backup}, Later: []Evidence{c.later},
-				Revisions: Revisions{Exact: true},
-				Review:    func(l *Loaded) error { reopens = l.Reopens; return rejected },
+				Revisions: Revisions{Exact: true}, ReviveAccess: true,
+				Review: func(l *Loaded) error { reopens = l.Reopens; return rejected },
 			}
 			err := j.DryRun(t.Context(), options(m.Store.FS, name))
 			if !errors.Is(err, datadir.Declined{Err: rejected}) || reopens != (c.warnings > 0) ||
@@ -71,28 +71,31 @@ func TestExcessiveBumpIsDeclined(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
-
-func TestEstimateWarnsOfReopenedAccess(t *testing.T) {
+func TestRevisionExceedsDataThatWasSetAside(t *testing.T) {
 	m := bootstrap(t)
-	fs, before, after := m.Store.FS, Directory{Path: "before"}, Directory{Path: m.DataDir}
-	m.write(enableAuth[0])
-	must(t, m.close(), datadir.Copy(fs, m.DataDir, "", before.Path))
-	m.open()
-	m.write(enableAuth[1:]...)
 	must(t, m.close())
-	for name, c := range map[string]struct {
-		source  Source
-		kept    Directory
-		warning string
-	}{
-		"later copy": {before, after, "full access"},
-		"equal copy": {after, after, ""},
-		"archive":    {&Archive{}, after, ""},
-	} {
-		j := &Job{Plan: NewPlan(), Source: c.source, Later: []Evidence{c.kept}}
-		j.EstimateAccess(t.Context(), fs)
-		if !hasOnly(j.Plan.Warnings, c.warning) {
-			t.Errorf("%s: warnings %q", name, j.Plan.Warnings)
+	fs, source := m.Store.FS, Directory{Path: m.DataDir}
+	earlier := &testMember{t: t, Member: m.Member}
+	earlier.DataDir, earlier.Store = "earlier", options(fs, "earlier")
+	must(t, earlier.Create(t.Context(), &Job{Plan: NewPlan(), Source: source}))
+	check := func(hasPeers bool, wantNext, wantReached int64) {
+		t.Helper()
+		var reached int64
+		j := &Job{
+			Plan: NewPlan(), Source: source, HasPeers: hasPeers,
+			Later:  []Evidence{Directory{Path: earlier.DataDir}},
+			Review: func(l *Loaded) error { reached = l.Reached; return nil },
+		}
+		opts := options(fs, "new")
+		must(t, fs.MkdirAll(opts.Dir, 0o700), j.DryRun(t.Context(), opts))
+		if next := j.Plan.Stores[0].NextRevision; next != wantNext || reached != wantReached {
+			t.Errorf("with peers: %t: resumes at %d, after %d", hasPeers, next, reached)
 		}
 	}
+	check(false, 1+RevisionBump, 0) // the earlier restore has never served
+	earlier.open()
+	earlier.append(put("k", "v"))
+	must(t, earlier.close())
+	check(false, 1+2*RevisionBump, 1+RevisionBump)
+	check(true, 1+RevisionBump, 1+RevisionBump)
 }

@@ -49,6 +49,7 @@ func (m Member) Identity() datadir.Identity {
 
 // Create runs a job. The directory appears only when it is complete and durable; see datadir.Make.
 func (m Member) Create(ctx context.Context, j *Job) error {
+	j.HasPeers = len(m.Members) > 1
 	return datadir.Make(m.Store.FS, m.DataDir, func(dir *datadir.Dir) error {
 		id, opts := m.Identity(), m.Store
 		opts.Dir = dir.StatePath()

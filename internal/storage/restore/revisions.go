@@ -18,7 +18,7 @@ const (
 // keeps revisions within 14 digits until 2056; Lua clients such as APISIX round longer numbers.
 const clockRevisionsPerMillisecond = 100
 
-// ClockRevision returns a Revisions.Start for a restore that has no record of the earlier ones.
+// ClockRevision returns a revision for a restore that may have no record of the earlier ones.
 func ClockRevision(now time.Time) int64 {
 	epoch := time.Date(2025, time.January, 1, 0, 0, 0, 0, time.UTC)
 	return now.Sub(epoch).Milliseconds() * clockRevisionsPerMillisecond
@@ -31,6 +31,8 @@ type Revisions struct {
 	Bump  int64
 	// Start is the revision at which the store resumes, provided that it exceeds the restored one.
 	Start int64
+	// AtLeast is the lowest result, unless Exact is set.
+	AtLeast int64
 }
 
 // next returns the revision that follows a restored one. highest is the highest revision that
@@ -43,6 +45,7 @@ func (r Revisions) next(restored, highest int64) (int64, error) {
 	} else if !r.Exact {
 		used := max(min(highest, MaxRevision)-restored, 0)
 		bump = ((used+RevisionBump/2)/RevisionBump + 1) * RevisionBump
+		bump = max(bump, r.AtLeast-restored)
 	}
 	if bump > 0 && bump > MaxRevision-restored {
 		return 0, fmt.Errorf("cannot bump revision %d by %d: the result must not exceed %d",

@@ -3,21 +3,23 @@ package restore
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/replica/archive"
+	"github.com/kvorum/kvorum/replica/group"
+	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
 // Settings is the state that changes without a new revision.
 type Settings struct {
-	Auth auth.Table
+	// Revision is that of the keys when the settings were read, or 0 if it is unknown.
+	Revision int64
+	Auth     auth.Table
 	// Catalog holds the records of the logical clusters.
 	Catalog map[uint64]string
 	Witness Witness
@@ -29,8 +31,8 @@ type Settings struct {
 
 func settingsOf(s *store.Store, cluster uint64) Settings {
 	return Settings{
-		s.Auth().Table(), s.Catalog().Records, Witness{cluster, s.MemberTable().Witness},
-		s.Autopilot().HasRun(), s.Revocations(),
+		s.Revision(), s.Auth().Table(), s.Catalog().Records,
+		Witness{cluster, s.MemberTable().Witness}, s.Autopilot().HasRun(), s.Revocations(),
 	}
 }
 
@@ -43,21 +45,15 @@ type Evidence interface {
 // laterAuth holds the last users and roles of some Evidence.
 type laterAuth struct {
 	auth.Table
-	mayBeOlder  bool
-	reached     int64             // a revision of the keys that a Directory has reached, or 0
+	// isLocal is set for a Directory, which the other members of a new cluster cannot see.
+	isLocal     bool
+	reached     int64             // a revision that the keys have reached, or 0 if it is unknown
+	highest     int64             // of all histories in an Archive
 	catalog     map[uint64]string // of an Archive
 	revocations [][]byte
 	// reachedErr is set if the revision of the Directory at path is unknown.
 	reachedErr error
 	path       string
-}
-
-// reopenedBy is like reopenedAccess, but ignores a copy that is older than restored.
-func (l laterAuth) reopenedBy(restored auth.Table) []string {
-	if l.mayBeOlder && l.Revision < restored.Revision {
-		return nil
-	}
-	return reopenedAccess(restored, l.Table)
 }
 
 func (d Directory) latestAuth(_ context.Context, opts store.Options) (laterAuth, error) {
@@ -66,22 +62,52 @@ func (d Directory) latestAuth(_ context.Context, opts store.Options) (laterAuth,
 	if errors.Is(err, os.ErrNotExist) { // no member of release 0.4.0 or later has run on it
 		err = nil
 	}
-	found := laterAuth{Table: table, mayBeOlder: true, path: d.Path}
+	found := laterAuth{Table: table, isLocal: true, path: d.Path}
 	if in, err := store.InspectCorrupt(store.Options{FS: opts.FS, Dir: opts.Dir}); err == nil {
-		found.reached = in.Revision
+		if !d.isUnused(opts.FS, in.Position) {
+			found.reached = in.Revision
+		}
 	} else if !datadir.LacksDatabase(opts.FS, d.Path) {
 		found.reachedErr = err
 	}
 	return found, err
 }
 
+// isUnused reports whether a directory whose database is at pos belongs to a cluster that has never
+// formed, such as the result of a mistaken restore. No client has seen its revision.
+func (d Directory) isUnused(fs vfs.FS, pos group.Position) bool {
+	first := FirstPosition(nil).Index
+	id, err := datadir.ReadIdentity(fs, d.Path)
+	if err != nil || pos.Index != first || id.LogDir != "" { // a separate log may have moved
+		return false
+	}
+	err = raftlog.Inspect(fs, id.LogPath(fs, d.Path), func(r raftlog.Record) error {
+		if r.Type == "entry" && r.Index > uint64(first) {
+			return errors.New("the log has entries")
+		}
+		return nil
+	})
+	return err == nil
+}
+
 func (a *Archive) latestAuth(ctx context.Context, opts store.Options) (laterAuth, error) {
 	if empty, err := archive.IsEmpty(ctx, a.Store); empty || err != nil {
 		return laterAuth{}, err
 	}
-	settings, err := a.settingsAt(ctx, opts, archive.Mark{})
+	c, err := archive.Load(ctx, a.Store)
+	if err != nil {
+		return laterAuth{}, err
+	}
+	// A member that is restored late must find the same evidence as the others did.
+	s := a.locate(c)
+	var end archive.Mark
+	if s.awaitsTarget {
+		end = s.end
+	}
+	settings, err := a.settingsAt(ctx, opts, end)
 	return laterAuth{
-		Table: settings.Auth, catalog: settings.Catalog, revocations: settings.Revocations,
+		Table: settings.Auth, reached: settings.Revision, highest: s.Highest.Revision,
+		catalog: settings.Catalog, revocations: settings.Revocations,
 	}, err
 }
 
@@ -90,27 +116,6 @@ func (j *Job) CompareWithKept(fs vfs.FS, dataDir string) {
 	all, _ := datadir.ListKept(fs, dataDir, "") // the job reports an unusable directory
 	for _, kept := range all {
 		j.Later = append(j.Later, Directory{Path: kept.Paths[0]})
-	}
-}
-
-// EstimateAccess adds the warnings about reopened access that follow from the metadata of
-// directories. Loading the source repeats the comparison, and reports what is unreadable.
-func (j *Job) EstimateAccess(ctx context.Context, fs vfs.FS) {
-	read := func(source any) (table laterAuth, ok bool) {
-		dir, ok := source.(Directory)
-		if !ok {
-			return table, false
-		}
-		table, err := dir.latestAuth(ctx, store.Options{FS: fs})
-		return table, err == nil && table.Revision > 0
-	}
-	own, known := read(j.Source)
-	for _, other := range j.Later {
-		if later, ok := read(other); known && ok {
-			for _, warning := range later.reopenedBy(own.Table) {
-				j.Plan.Warn("%s", warning)
-			}
-		}
 	}
 }
 
@@ -123,7 +128,7 @@ func (j *Job) readEvidence(ctx context.Context, opts store.Options) (all []later
 		}
 		if err != nil {
 			j.Plan.Warn("%s", unknownChanges(err))
-			found = laterAuth{reached: found.reached}
+			found = laterAuth{isLocal: found.isLocal, reached: found.reached, highest: found.highest}
 		}
 		all = append(all, found)
 		if err := datadir.Clear(opts.FS, opts.Dir); err != nil {
@@ -131,48 +136,4 @@ func (j *Job) readEvidence(ctx context.Context, opts store.Options) (all []later
 		}
 	}
 	return all, nil
-}
-
-// reopenedAccess describes the access that restored grants, and that had been closed by the time of
-// latest.
-func reopenedAccess(restored, latest auth.Table) (warnings []string) {
-	switch {
-	case !latest.Enabled:
-		return nil
-	case !restored.Enabled:
-		return []string{"the restore leaves out a later change that enabled authentication, so " +
-			"every client has full access: choose a later point, or enable it again at once"}
-	}
-	for _, kind := range []struct {
-		noun  string
-		names []string
-	}{
-		{"users", changed(restored.Users, latest.Users)},
-		{"roles", changed(restored.Roles, latest.Roles)},
-	} {
-		if len(kind.names) > 0 {
-			warnings = append(warnings, fmt.Sprintf("the restore leaves out later changes or "+
-				"deletions of the %s %q, so revoked access may work again: repeat those changes",
-				kind.noun, kind.names))
-		}
-	}
-	return warnings
-}
-
-// changed returns the names of the users or roles in before that after lacks, or has in another
-// form.
-func changed[T interface {
-	proto.Message
-	GetName() []byte
-}](before, after []T) (names []string) {
-	byName := make(map[string]T, len(after))
-	for _, m := range after {
-		byName[string(m.GetName())] = m
-	}
-	for _, m := range before {
-		if name := string(m.GetName()); !proto.Equal(m, byName[name]) {
-			names = append(names, name)
-		}
-	}
-	return names
 }

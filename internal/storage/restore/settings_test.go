@@ -28,7 +28,7 @@ func TestReopenedAccess(t *testing.T) {
 		"never enabled":    {auth.Table{}, auth.Table{}, ""},
 		"unchanged":        {with(alice), with(alice), ""},
 		"a user was added": {with(), with(alice), ""},
-		"enabled later":    {auth.Table{}, with(), "full access"},
+		"enabled later":    {auth.Table{}, with(), "enabled authentication"},
 		"a deleted user":   {with(alice), with(), "alice"},
 		"a new password":   {with(alice), with(rotated), "alice"},
 	} {

@@ -39,6 +39,7 @@ func (m *snapshotTools) restored(program []string, file, token string) *side {
 	s := newSide(m.t, token, program, 1)
 	flags := append(s.cluster.Members[0].IdentityArgs(), "--initial-cluster-token="+token)
 	if program[0] == m.kvorum {
+		flags = append(flags, "--bump-revision=0") // the default of etcdutl
 		m.run(m.kvorum, append([]string{"snapshot", "restore", file}, flags...)...)
 	} else {
 		m.run(m.etcdutl, append([]string{"snapshot", "restore", file}, flags...)...)

@@ -106,8 +106,8 @@ func moveSnapshot(t *testing.T, from, to []string) {
 		[]string{"snapshot", "save", file, "--endpoints=" + m.Endpoint(), "--timeout=1m"})...)
 	r.Stop(m)
 	r.Wipe(m)
-	harness.RunIn(t, r.Dir,
-		slices.Concat(to, []string{"snapshot", "restore", file}, m.IdentityArgs())...)
+	restore := []string{"snapshot", "restore", file, "--bump-revision=0"}
+	harness.RunIn(t, r.Dir, slices.Concat(to, restore, m.IdentityArgs())...)
 	m.Program = serve(to)
 	r.Start(m)
 	if got := contents(ctx, t, m, lease.ID); !slices.Equal(got, want) {

@@ -18,6 +18,7 @@ import (
 
 const (
 	bumpRevision = "--bump-revision=1000000000"
+	reviveAccess = "--revive-revoked-access"
 	// pointMargin is twice the documented accuracy of a point in time.
 	pointMargin = 500 * time.Millisecond
 	// bootInterval is the longest election timeout.
@@ -36,7 +37,8 @@ func restoreSnapshot(d *drill) {
 		d.awaitArchive()
 	}
 	if d.lose(d.Members...); d.has(archive) { // without a bump, it would repeat archived revisions
-		d.restoreByMistake("snapshot", "restore", backup, "--fence", "--archive="+d.path("archive"))
+		d.restoreByMistake("snapshot", "restore", backup, "--fence", "--archive="+d.path("archive"),
+			"--bump-revision=0")
 	}
 	d.importSnapshot(backup)
 }
@@ -52,7 +54,7 @@ func restoreRoot(d *drill) {
 		d.awaitArchive()
 		restore = func() { d.restoreAll("restore", "--from="+d.path("archive"), "--fence", point) }
 	} else {
-		d.admin("snapshot", "save", d.path("root.db"))
+		d.saveRoot(d.path("root.db"))
 	}
 	d.replicateWrites()
 	d.put(d.root, "after-backup", "")
@@ -70,7 +72,7 @@ func restoreRoot(d *drill) {
 // initialSnapshot rebuilds a lost cluster with --initial-snapshot.
 func initialSnapshot(d *drill) {
 	d.install()
-	d.backUpUnderLoad(func() { d.admin("snapshot", "save", d.path("initial.db")) })
+	d.backUpUnderLoad(func() { d.saveRoot(d.path("initial.db")) })
 	d.lose(d.Members...)
 	for _, m := range d.voting() {
 		m.Flags = append(m.Flags, "--initial-snapshot="+d.path("initial.db"))
@@ -114,10 +116,15 @@ func followChanges(d *drill) {
 	})
 }
 
+// saveRoot saves a snapshot file, which lacks the data of any tenants.
+func (d *drill) saveRoot(file string) { d.admin("snapshot", "save", "--root-only", file) }
+
 func (d *drill) importSnapshot(backup string) {
-	command := []string{"snapshot", "restore", backup, bumpRevision, "--fence"}
+	command := []string{"snapshot", "restore", backup, "--fence"}
 	if d.has(archive) {
 		command = append(command, "--archive="+d.path("archive"))
+	} else if d.restores > 0 && !d.has(pods) { // only each member's disk shows the last restore
+		command = append(command, fmt.Sprintf("--bump-revision=%d000000000", d.restores+1))
 	}
 	d.restoreAll(command...)
 }
@@ -146,12 +153,14 @@ func (d *drill) backUpUnderLoad(backUp func()) {
 		d.run(d.at(s, "user", "delete", "reader")...)
 		d.put(s, "after-backup", "")
 	}
+	d.undoesAccess = true
 }
 
 // restoreAll runs a restore command on the empty voters, and starts the cluster. Of pods, only the
 // first is restored: see recovery/pod-restore.md.
 func (d *drill) restoreAll(command ...string) {
 	d.restores++
+	command = append(command, "--yes", fmt.Sprint(reviveAccess, "=", d.undoesAccess))
 	restored, token := d.voting(), fmt.Sprint("restored-", d.restores)
 	if d.has(pods) {
 		restored, token = restored[:1], "kvorum"
@@ -205,7 +214,7 @@ func (d *drill) restoreFromArchive(point ...string) {
 // restoreByMistake runs a restore that must fail, and leave nothing in the way of the next one.
 func (d *drill) restoreByMistake(command ...string) {
 	m := d.Members[0]
-	_, err := d.try(append(command, "--name="+m.Name, "--data-dir="+m.Dir,
+	_, err := d.try(append(command, "--yes", "--name="+m.Name, "--data-dir="+m.Dir,
 		"--initial-cluster="+harness.InitialCluster(m))...)
 	if err == nil {
 		d.T.Fatalf("kvorum accepts %q", command)
@@ -317,9 +326,9 @@ func restoreTenant(d *drill) {
 	d.keepRoot()
 	for _, s := range d.tenants() {
 		if d.admin("cluster", "delete", s.name); d.has(archive) {
-			d.createTenant(s, "--from-archive="+s.name, point)
+			d.createTenant(s, "--from-archive="+s.name, point, reviveAccess)
 		} else {
-			d.createTenant(s, "--from-snapshot="+d.path(s.name+".db"), bumpRevision)
+			d.createTenant(s, "--from-snapshot="+d.path(s.name+".db"))
 		}
 	}
 }
@@ -327,7 +336,7 @@ func restoreTenant(d *drill) {
 func (d *drill) saveEachStore() {
 	for _, s := range d.stores {
 		d.run(d.at(s, "get", ownerKey)...)
-		d.run(d.at(s, "snapshot", "save", d.path(s.name+".db"))...)
+		d.run(d.at(s, "snapshot", "save", "--root-only", d.path(s.name+".db"))...)
 		d.run("snapshot", "status", d.path(s.name+".db"))
 	}
 }

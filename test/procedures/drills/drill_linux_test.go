@@ -44,9 +44,11 @@ type drill struct {
 	transcript *log.Logger
 	usesInit   bool
 	restores   int
-	installed  bool
-	faults     faults
-	rescued    []string // the remedies that have saved a snapshot
+	// undoesAccess is set if a restore must bring back a user that was deleted after the backup.
+	undoesAccess bool
+	installed    bool
+	faults       faults
+	rescued      []string // the remedies that have saved a snapshot
 
 	root   *store
 	stores []*store // the root first

@@ -130,7 +130,7 @@ func findingsOfAMigration(d *drill) {
 
 func findingsOfARehearsal(d *drill) {
 	d.install()
-	d.admin("snapshot", "save", d.path("backup.db"))
+	d.saveRoot(d.path("backup.db"))
 	restore := []string{"snapshot", "restore", d.path("backup.db"), bumpRevision}
 	d.lose(d.Members...)
 	d.restoreAll(append(restore, "--rehearsal")...)
@@ -143,7 +143,7 @@ func findingsOfARehearsal(d *drill) {
 // findingsOfAnUnfinishedRestore leaves one member running with the old cluster's data.
 func findingsOfAnUnfinishedRestore(d *drill) {
 	d.install()
-	d.admin("snapshot", "save", d.path("backup.db"))
+	d.saveRoot(d.path("backup.db"))
 	restore := func(members ...*harness.Member) {
 		d.setAside(members)
 		for _, m := range members {

@@ -131,14 +131,14 @@ func twoRoots(d *drill) {
 // mixedBackups restores one member from an older snapshot than the others.
 func mixedBackups(d *drill) {
 	d.install()
-	d.admin("snapshot", "save", d.path("older.db"))
+	d.saveRoot(d.path("older.db"))
 	d.writeToAll()
-	d.admin("snapshot", "save", d.path("newer.db"))
+	d.saveRoot(d.path("newer.db"))
 	d.lose(d.Members...)
 	d.restores++
 	wrong := d.Members[0]
 	restore := func(m *harness.Member, file string) {
-		d.run("snapshot", "restore", d.path(file), bumpRevision, "--name="+m.Name,
+		d.run("snapshot", "restore", d.path(file), "--name="+m.Name,
 			"--data-dir="+m.Dir, "--initial-cluster="+harness.InitialCluster(d.voting()...),
 			fmt.Sprint("--initial-cluster-token=restored-", d.restores))
 	}
@@ -196,7 +196,7 @@ func busyPort(d *drill) {
 func churnTenants(d *drill) {
 	d.install()
 	d.writeToAll()
-	d.admin("snapshot", "save", d.path("root.db"))
+	d.saveRoot(d.path("root.db"))
 	deleted := make(map[*store]bool)
 	for range 6 {
 		s, m := oneOf(d.tenants()...), oneOf(d.Members...)
@@ -260,7 +260,7 @@ func restoreOlderSnapshot(d *drill) {
 	d.vacate()
 	command := []string{"snapshot", "restore", backup, "--fence", "--archive=" + d.path("archive")}
 	d.restoreByMistake(append(command, bumpRevision, "--dry-run")...)
-	d.restoreAll(append(command, "--bump-revision=3000000000")...)
+	d.restoreAll(command...)
 	d.awaitHealthy()
 	d.admin(append(create, "--from-archive=late")...)
 	d.admin("cluster", "delete", "late")

@@ -179,7 +179,7 @@ func rollingUpgrade(d *drill) {
 	}
 	d.install()
 	d.startClients()
-	d.admin("snapshot", "save", d.path("before-upgrade.db"))
+	d.saveRoot(d.path("before-upgrade.db"))
 	hold := append(slices.Clone(d.Env), "KVORUM_HOLD_UPGRADE=true")
 	d.restartEach(func(m *harness.Member) { m.Program[0], m.Env = d.binary, hold })
 	d.restartEach(func(m *harness.Member) { m.Program[0] = previous })

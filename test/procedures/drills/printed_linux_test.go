@@ -101,8 +101,9 @@ func (d *drill) applyRemedies() {
 			}
 			done[f.Command] = true
 			for _, c := range f.Commands {
-				_, err := d.try(c.Args[1:]...)
-				if err == nil && strings.HasPrefix(f.Command, "kvorum snapshot save") {
+				out, err := d.try(c.Args[1:]...)
+				isSaved := err == nil || strings.Contains(out+err.Error(), "may be stale")
+				if isSaved && strings.HasPrefix(f.Command, "kvorum snapshot save") {
 					d.rescued = append(d.rescued, f.Command)
 				}
 				if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 2 {

@@ -53,7 +53,8 @@ func corruptAlarm(d *drill) {
 	expectHashes(2)
 	for _, m := range d.voting() {
 		file := d.path(m.Name + ".db")
-		d.run(append(d.at(d.root, "snapshot", "save", file), "--endpoints="+m.ClientURL())...)
+		save := d.at(d.root, "snapshot", "save", file, "--root-only", "--stale")
+		d.run(append(save, "--endpoints="+m.ClientURL())...)
 		d.run("snapshot", "status", file)
 	}
 	intact := tenantMembers(wrong)
@@ -198,8 +199,7 @@ func mergeKeys(d *drill) {
 			snapshot = filepath.Join(d.path("other"), "clusters", s.name+"-"+s.id+".db")
 		}
 		scratch, keys := d.newMachine(), d.path(s.name+".yaml")
-		d.run("snapshot", "restore", snapshot, "--data-dir="+scratch.Dir, bumpRevision,
-			"--rehearsal")
+		d.run("snapshot", "restore", snapshot, "--data-dir="+scratch.Dir, "--rehearsal")
 		flags := d.serveScratch(scratch, s)
 		d.run(append([]string{"subtree", "export", "public/", "--file=" + keys}, flags...)...)
 		d.run(d.at(s, "subtree", "import", keys, "--dry-run")...)

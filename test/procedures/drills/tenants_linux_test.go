@@ -86,7 +86,7 @@ func shrinkTenants(d *drill) {
 func retireMachine(d *drill) {
 	d.install()
 	d.writeToAll()
-	d.admin("snapshot", "save", d.path("root.db"))
+	d.saveRoot(d.path("root.db"))
 	d.admin("cluster", "delete", "shop")
 	old, added := d.Members[0], d.newMachine()
 	d.setMembers(append(d.Others(), added)...)
@@ -123,7 +123,7 @@ func restoreInPlace(d *drill) {
 	point := d.archivePoint()
 	d.keepRoot()
 	for _, s := range d.tenants() {
-		d.admin("cluster", "restore", s.name, point)
+		d.admin("cluster", "restore", s.name, point, reviveAccess)
 	}
 }
 

@@ -87,7 +87,9 @@ func (r *runner) recoverFrom(m int) {
 		}
 		flags = []string{"--force-new-cluster"}
 	} else {
-		args := slices.Concat([]string{"recover", "--yes", "--from=" + r.dataDir(m)}, r.flags(m))
+		// The operator's actions may have made the witness's share unusable.
+		args := slices.Concat(
+			[]string{"recover", "--yes", "--allow-unfenced", "--from=" + r.dataDir(m)}, r.flags(m))
 		err := r.kvorum(r.ctx, m, args...)
 		if err != nil && strings.Contains(err.Error(), "--ignore-fence") {
 			err = r.kvorum(r.ctx, m, append(args, "--ignore-fence")...)

@@ -430,7 +430,7 @@ func (r *runner) saveSnapshot(m int, file string) error {
 	if r.Host {
 		endpoint = r.machines[m].Peer
 	}
-	return r.kvorum(r.ctx, m, "snapshot", "save", "--endpoints="+endpoint, file)
+	return r.kvorum(r.ctx, m, "snapshot", "save", "--stale", "--endpoints="+endpoint, file)
 }
 
 func (r *runner) restore(m int, plain bool) {

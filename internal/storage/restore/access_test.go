@@ -1,0 +1,110 @@
+package restore
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/replica/archive"
+)
+
+func TestRestoreKeepsTheLatestAccess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, early, whole := bootstrap(t), newArchive(t), newArchive(t)
+		m.write(&pb.AuthUserAddRequest{Name: "revoked"}, put("k", "v"))
+		m.record(early, "old")
+		m.record(whole, "old", twoPuts,
+			append(enableAuth[:2:2], &pb.AuthUserDeleteRequest{Name: "revoked"}, enableAuth[2]))
+		must(t, m.close())
+		point, disk := archive.Point{Label: 2}, []Evidence{Directory{Path: m.DataDir}}
+		for name, c := range map[string]struct {
+			job     Job
+			members int
+			// want is the only user of the result, or a part of the error.
+			want string
+		}{
+			"earlier point": {Job{Source: &Archive{Store: whole, Point: point}}, 3, "root"},
+			"revived": {
+				Job{Source: &Archive{Store: whole, Point: point}, ReviveAccess: true}, 3, "revoked",
+			},
+			"later archive": {
+				Job{Source: &Archive{Store: early}, Later: []Evidence{&Archive{Store: whole}}},
+				3, "root",
+			},
+			"own disk":        {Job{Source: &Archive{Store: early}, Later: disk}, 1, "root"},
+			"disk with peers": {Job{Source: &Archive{Store: early}, Later: disk}, 3, "--join"},
+			"same users":      {Job{Source: &Archive{Store: whole}, Later: disk}, 3, "root"},
+		} {
+			target := m.Member
+			target.DataDir, target.Members, c.job.Plan = name, founders[:c.members], NewPlan()
+			target.Position = FirstPosition(target.Members)
+			if err := target.Create(t.Context(), &c.job); err != nil {
+				if c.want != "--join" || !strings.Contains(err.Error(), c.want) {
+					t.Errorf("%s: %v", name, err)
+				}
+				continue
+			}
+			db, err := store.Open(options(m.Store.FS, name))
+			must(t, err)
+			got := db.Auth()
+			if strings.Join(got.Users(), " ") != c.want || got.Enabled() != (c.want == "root") {
+				t.Errorf("%s: users %q, authentication: %t", name, got.Users(), got.Enabled())
+			}
+			must(t, db.Close())
+		}
+	})
+}
+
+func TestOrderOfAccess(t *testing.T) {
+	at := func(revision int64, authRevision uint64, enabled bool) laterAuth {
+		table := auth.Table{Enabled: enabled, Revision: authRevision}
+		return laterAuth{Table: table, reached: revision}
+	}
+	restored := at(RevisionBump+50, 10, true)
+	for name, c := range map[string]struct {
+		other laterAuth
+		wins  bool
+	}{
+		"later change":              {at(RevisionBump+60, 11, true), true},
+		"unflushed later change":    {at(RevisionBump, 11, true), true},
+		"unknown revision":          {at(0, 11, true), true},
+		"older copy":                {at(RevisionBump+40, 9, true), false},
+		"before the last recovery":  {at(60, 20, true), false},
+		"after a later recovery":    {at(2*RevisionBump, 5, true), true},
+		"authentication turned off": {at(RevisionBump+60, 11, false), false},
+	} {
+		got := restored.latest([]laterAuth{c.other}, func(laterAuth) bool { return true })
+		if wins := got.Revision != restored.Revision; wins != c.wins {
+			t.Errorf("%s: selected: %t", name, wins)
+		}
+	}
+}
+
+// TestLateMemberFindsTheSameEvidence restores a member after the others have begun to archive.
+func TestLateMemberFindsTheSameEvidence(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, backup, fenced := bootstrap(t), newArchive(t), newArchive(t)
+		m.record(backup, "old", twoPuts)
+		m.record(fenced, "old1 old2 old3", twoPuts, enableAuth)
+		restoreTo := func(dir string) (*Job, *testMember) {
+			next := &testMember{t: t, Member: m.Member}
+			next.DataDir, next.Store = dir, options(m.Store.FS, dir)
+			later := &Archive{Store: fenced, Target: next.Member, Point: archive.Point{Label: 3}}
+			j := &Job{Plan: NewPlan(), Source: &Archive{Store: backup}, Later: []Evidence{later}}
+			must(t, next.Create(t.Context(), j))
+			return j, next
+		}
+		first, started := restoreTo("first")
+		started.open()
+		started.record(fenced, "new1 new2")
+		late, _ := restoreTo("late")
+		a, b := first.Plan.Stores[0].NextRevision, late.Plan.Stores[0].NextRevision
+		if a != b || first.Hash != late.Hash {
+			t.Errorf("revisions %d and %d, hashes %x and %x", a, b, first.Hash, late.Hash)
+		}
+	})
+}
