@@ -142,7 +142,8 @@ func (r *remote) measure(ctx context.Context, rate int, stdout io.Writer) error 
 	if err := m.fill(ctx); err != nil {
 		return err
 	}
-	gauge, began := resources.Start(r.endpoints, nil, r.tls, func(resources.Store) {}), time.Now()
+	gauge := resources.Start(r.endpoints, nil, r.tls, nil, func(resources.Store) {})
+	began := time.Now()
 	figures, err := m.run(ctx, rate, r.duration)
 	ended := time.Now()
 	processes := gauge.Stop()

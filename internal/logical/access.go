@@ -167,6 +167,8 @@ func (c *creation) planAccess(ctx context.Context) (err error) {
 			e.RootHash, err = root.Auth.HashPassword(ctx, password)
 		}
 		return err
+	case e.Replaces != 0 && !c.cfg.ForbidOpenClusters:
+		return nil // a running cluster stays as open or as closed as it is; see Entry.keepClosed
 	case len(e.ClientNames) > 0 || !c.forbidsOpen(ctx):
 		return nil
 	case c.req.SnapshotBytes == 0 && c.req.Restore == nil:

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
@@ -131,12 +132,16 @@ func (m *Member) Status(ctx context.Context) (*clientv3.StatusResponse, error) {
 }
 
 // Header waits until the member serves a linearizable read, and returns the response's header.
+// For a temporary learner, the read is serializable.
 func (m *Member) Header() *pb.ResponseHeader {
 	m.Cluster.T.Helper()
 	client := m.Etcd()
 	var resp *clientv3.GetResponse
 	m.Cluster.Until(m.Name+" serves reads", func(ctx context.Context) (err error) {
 		resp, err = client.Get(ctx, "health")
+		if errors.Is(err, rpctypes.Error(rpctypes.ErrGRPCNotSupportedForLearner)) {
+			resp, err = client.Get(ctx, "health", clientv3.WithSerializable())
+		}
 		return err
 	})
 	return resp.Header

@@ -63,6 +63,10 @@ type Member struct {
 // Client sends requests to peer URLs. It does not retry, and the caller's context sets the timeout.
 // It is safe for concurrent use.
 type Client struct {
+	// WrapTLS, if set before the first request, may replace each HTTP connection after its TLS
+	// handshake.
+	WrapTLS func(net.Conn, tls.ConnectionState) net.Conn
+
 	tls    func() *tls.Config
 	dialer net.Dialer
 	http   *http.Transport
@@ -314,6 +318,9 @@ func (c *Client) dialTLS(ctx context.Context, network, addr string) (net.Conn, e
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = raw.Close()
 		return nil, err
+	}
+	if c.WrapTLS != nil {
+		return c.WrapTLS(conn, conn.ConnectionState()), nil
 	}
 	return conn, nil
 }

@@ -139,9 +139,14 @@ func startFollower(t *testing.T, m *harness.Member, peers map[string]*tlsPeer) s
 	}
 	add := func(name, url string) {
 		id := uint64(len(state.Members) + 1)
+		isLearner := name == "revoked" // a voter would be admitted, for lack of a quorum
 		state.Members = append(state.Members,
-			etcdsnap.Member{ID: id, Name: name, PeerURLs: []string{url}})
-		state.ConfState.Voters = append(state.ConfState.Voters, id)
+			etcdsnap.Member{ID: id, Name: name, PeerURLs: []string{url}, IsLearner: isLearner})
+		if isLearner {
+			state.ConfState.Learners = append(state.ConfState.Learners, id)
+		} else {
+			state.ConfState.Voters = append(state.ConfState.Voters, id)
+		}
 	}
 	add(m.Name, url)
 	for name, p := range peers {

@@ -46,8 +46,28 @@ func TestRestoreInPlace(t *testing.T) {
 	r.fails("cluster restore "+earlier+" --rev=2", "specify --root-password")
 
 	// Nor does it displace the next owner of its name and its port.
-	r.succeeds("cluster create a --port="+at[strings.LastIndex(at, ":")+1:], "")
+	r.succeeds("cluster create a --root-password=new --port="+at[strings.LastIndex(at, ":")+1:], "")
+	at += " --user=root:new"
 	r.succeeds("put k other"+at, "")
 	r.fails("cluster restore "+earlier, "already exists")
 	r.succeeds("get k"+at, "other")
+}
+
+func TestAuthenticatedRootOpensNoFurtherCluster(t *testing.T) {
+	t.Parallel()
+	r := newRoot(t, harness.Config{Size: 1})
+	r.start("--archive=" + r.file("archive"))
+	r.AwaitMetric("kvorum_feature_level", store.MaxFeatureLevel)
+	at := " --endpoints=" + r.create("a")
+	r.succeeds("put k first"+at, "")
+	r.succeeds("put k second"+at, "")
+	r.EnableAuth("secret")
+	r.UntilTrue("the first write is archived", func() bool {
+		_, err := r.kvorum("cluster restore a --rev=2 --dry-run")
+		return err == nil
+	})
+	r.fails("cluster create b --port="+harness.Port(t), "specify --root-password")
+	r.fails("cluster create b --from-archive=a --port="+harness.Port(t), "--root-password")
+	r.succeeds("cluster restore a --rev=2 --yes", "restored")
+	r.succeeds("get k --user="+at, "first")
 }

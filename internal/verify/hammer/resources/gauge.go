@@ -6,7 +6,9 @@ import (
 	"crypto/tls"
 	"io"
 	"net/http"
+	"net/url"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -86,16 +88,20 @@ type Gauge struct {
 
 // Start starts sampling the members at the given endpoints, and this process, which is listed last.
 // names optionally maps endpoints to display names. config is nil if the members do not use TLS.
+// user, unless it is nil, logs in where the metrics require that.
 // onSize is called with a member's database size after each reading, from several goroutines.
 func Start(
-	endpoints []string, names map[string]string, config *tls.Config, onSize func(Store),
+	endpoints []string, names map[string]string, config *tls.Config, user *url.Userinfo,
+	onSize func(Store),
 ) *Gauge {
 	g := &Gauge{onSize: onSize, http: newClient(config), done: make(chan struct{})}
 	g.http.Timeout = scrapeTimeout
 	for _, e := range endpoints {
-		g.processes = append(g.processes, &Process{
-			Name: cmp.Or(names[e], e), url: urlOf(e, config) + "/metrics?" + metricFilter.Encode(),
-		})
+		at := urlOf(e, config) + "/metrics?" + metricFilter.Encode()
+		if user != nil {
+			at = strings.Replace(at, "://", "://"+user.String()+"@", 1)
+		}
+		g.processes = append(g.processes, &Process{Name: cmp.Or(names[e], e), url: at})
 	}
 	g.processes = append(g.processes, &Process{Name: "hammer itself"})
 	ctx, stop := context.WithCancel(context.Background())

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -66,7 +67,10 @@ func FuzzParse(f *testing.F) {
 func TestReadingsAreDifferences(t *testing.T) {
 	var asked atomic.Int64
 	read := make(chan struct{})
-	good := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	good := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, password, _ := r.BasicAuth(); password != "p@ss" {
+			t.Errorf("the scrape has the password %q", password)
+		}
 		n := asked.Add(1)
 		fmt.Fprintf(w, metrics, n)
 		if n == 3 {
@@ -82,7 +86,8 @@ func TestReadingsAreDifferences(t *testing.T) {
 	defer bad.Close()
 	stores := make(chan Store, 100)
 	g := Start([]string{strings.TrimPrefix(good.URL, "http://"), bad.URL},
-		map[string]string{bad.URL: "bad"}, nil, func(s Store) { stores <- s })
+		map[string]string{bad.URL: "bad"}, nil, url.UserPassword("root", "p@ss"),
+		func(s Store) { stores <- s })
 	<-read
 	<-refused
 	<-refused // the first response has been processed by now

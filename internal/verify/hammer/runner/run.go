@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/url"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -121,7 +122,11 @@ func (s target) measure(
 	if err != nil {
 		return err
 	}
-	uses := resources.Start(s.endpoints, s.names, config.TLS, left.observe)
+	var user *url.Userinfo
+	if config.User != "" {
+		user = url.UserPassword(config.User, config.Password)
+	}
+	uses := resources.Start(s.endpoints, s.names, config.TLS, user, left.observe)
 	st.load.Tell = s.progressFunc(st.load)
 	elections := func() *uint64 { return nil }
 	if !st.faults.None() {
