@@ -23,8 +23,8 @@ import (
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
-// Files in fixturesDir. revocationsFile has the adopted revocation lists, and the peers that are cut
-// off. Without --shared-crl-file, revokedPeersFile has the latter.
+// Files in fixturesDir. revocationsFile has the adopted revocation lists, and the peers that are
+// cut off. Without --shared-crl-file, revokedPeersFile has the latter.
 const (
 	revocationsFile  = "revocations.json"
 	revokedPeersFile = "revoked-peers.json"

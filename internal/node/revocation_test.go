@@ -1,9 +1,6 @@
 package node
 
-import (
-	"io"
-	"testing"
-)
+import "testing"
 
 func TestClientCRLFileClosesConnections(t *testing.T) {
 	t.Parallel()
@@ -14,7 +11,7 @@ func TestClientCRLFileClosesConnections(t *testing.T) {
 	revoked := s.connect(app, s.clients[0], "")
 	valid := s.connect(s.ca.Issue("other", "other"), s.clients[0], "")
 	s.ca.Revoke("crl", true, app.Serial)
-	_, _ = io.Copy(io.Discard, revoked) // returns once the member has closed the connection
+	s.await("the revoked client's connection is closed", func() bool { return !responds(revoked) })
 	if !responds(valid) {
 		t.Error("a valid client has lost its connection")
 	}
@@ -43,8 +40,6 @@ func TestPeerCRLFileKeepsTheQuorum(t *testing.T) {
 	s.await("the revoked voter is cut off", func() bool {
 		return s.connect(s.pairs[2], s.peers[0], "") == nil
 	})
-	if responds(conn) {
-		t.Error("the revoked voter keeps its connection")
-	}
+	s.await("its connection is closed", func() bool { return !responds(conn) })
 	s.await("the quorum works", func() bool { return first.Local().Barrier(t.Context()) == nil })
 }

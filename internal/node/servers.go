@@ -199,7 +199,8 @@ func (d *servers) newGRPCServer(
 		Logger: d.log, Locked: gate.isClosed,
 		// A logical cluster's port routes clients to any of its members.
 		PermanentLearner: cfg.Entry.Join.Learner || cfg.Server.Logical != nil,
-		Admission:        member.Admission, Joined: d.guards.join.Joined, Outage: member.Integrity.Outage,
+
+		Admission: member.Admission, Joined: d.guards.join.Joined, Outage: member.Integrity.Outage,
 		CutOff: func() bool {
 			limit := local.LeaderlessElections * member.Local.ElectionTimeout()
 			return !member.Local.HasLeader() && d.diagnostics.LeaderlessFor() > limit

@@ -218,10 +218,6 @@ func (t *certificates) damage() []error {
 	for _, path := range []string{o.TrustedCAFile, o.CertFile, o.ClientCertFile} {
 		all = append(all, tlsconfig.CheckPEM(path))
 	}
-	if t.checkCRL != nil {
-		damage, _ := t.checkCRL() // verify reports the other result
-		all = append(all, damage)
-	}
 	return slices.DeleteFunc(all, func(err error) bool { return err == nil })
 }
 
@@ -303,6 +299,10 @@ func (t *certificates) load(c *Config, now time.Time) error {
 	if crl := t.Options.CRLFile; crl != "" && !tlsconfig.IsPipe(crl) &&
 		(t.Options.RequiresCertificates() || t.kind == "peer") { // members also verify servers
 		t.checkCRL = tlsconfig.RevocationCheck(crl)
+		if damage, _ := t.checkCRL(); damage != nil && t.used() { // Server has read the file
+			return usage.Errorf("--%s-crl-file is damaged, so revoked certificates could be "+
+				"admitted: %w: install an intact file", t.kind, damage)
+		}
 	}
 	for _, err := range t.damage() {
 		log.Warn("ignoring a damaged part of a "+t.kind+" TLS file", "error", err)

@@ -5,6 +5,8 @@ import (
 	"crypto/tls"
 	"log/slog"
 	"net/url"
+	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -82,5 +84,20 @@ func TestUnusedTLSFilesDoNotPreventTheStart(t *testing.T) {
 			cfg.Server.PeerTLS().VerifyConnection(tls.ConnectionState{}) == nil) {
 			t.Errorf("want a warning, and no connections to https peers: %s", log)
 		}
+	}
+}
+
+func TestDamagedRevocationListPreventsTheStart(t *testing.T) {
+	ca := certtest.NewAuthority(t, t.TempDir(), "ca")
+	own, crl := ca.Issue("own", "member"), ca.Revoke("crl", true)
+	intact := must(os.ReadFile(crl))
+	certtest.Replace(t, crl, slices.Concat(intact, intact[:len(intact)/2]))
+	cfg, _ := tlsMember(t, "https://h:1", "http://h:2")
+	cfg.ClientTLS.Options = tlsconfig.Options{
+		CertFile: own.Cert, KeyFile: own.Key, TrustedCAFile: ca.File, CRLFile: crl,
+	}
+	_, _, err := cfg.loadTLS(time.Now())
+	if err == nil || !strings.Contains(err.Error(), "--client-crl-file is damaged") {
+		t.Errorf("got %v", err)
 	}
 }

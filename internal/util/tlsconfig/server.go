@@ -96,7 +96,8 @@ func (o Options) CheckServing(now time.Time, hosts ...string) error {
 			break
 		}
 	}
-	err = cmp.Or(checkValidity(own.Leaf, now), err, checkUsage(own.Leaf, x509.ExtKeyUsageServerAuth))
+	usageErr := checkUsage(own.Leaf, x509.ExtKeyUsageServerAuth)
+	err = cmp.Or(checkValidity(own.Leaf, now), err, usageErr)
 	if err != nil {
 		return fmt.Errorf("%s: %w", o.CertFile, err)
 	}

@@ -68,6 +68,6 @@ func TestAuthenticatedRootOpensNoFurtherCluster(t *testing.T) {
 	})
 	r.fails("cluster create b --port="+harness.Port(t), "specify --root-password")
 	r.fails("cluster create b --from-archive=a --port="+harness.Port(t), "--root-password")
-	r.succeeds("cluster restore a --rev=2 --yes", "restored")
+	r.succeeds("cluster restore a --rev=2", "restored")
 	r.succeeds("get k --user="+at, "first")
 }
