@@ -2,7 +2,6 @@ package lease
 
 import (
 	"cmp"
-	"container/heap"
 	"errors"
 	"slices"
 	"sync"
@@ -41,8 +40,9 @@ type Expirer struct {
 	starting bool
 	began    time.Time // of the term
 	items    map[ID]*item
-	queue    queue
-	pending  map[ID]bool // leases in the batch that is being proposed
+	// expiries and checkpoints are separate, so that no number of checkpoints delays an expiry.
+	expiries, checkpoints queue
+	pending               map[ID]bool // leases in the batch that is being proposed
 	// settled is closed when the outcome of the proposed batch is known. It is nil if no batch is
 	// in flight.
 	settled chan struct{}
@@ -55,20 +55,18 @@ type Expirer struct {
 type item struct {
 	id         ID
 	grantIndex uint64
-	expiry     time.Time
-	checkpoint time.Time // time of the next checkpoint; zero if none is due before expiry
-	heapIndex  int       // position in queue; -1 if not queued
+	expiry     deadline
+	checkpoint deadline // not queued if no checkpoint is due before the expiry
 	// long is set if the TTL exceeds CheckpointInterval.
 	long bool
 	// inherited is set while the lease has been neither granted nor renewed in this term.
 	inherited bool
 }
 
-func (i *item) due() time.Time {
-	if !i.checkpoint.IsZero() {
-		return i.checkpoint
-	}
-	return i.expiry
+func newItem(id ID) *item {
+	i := &item{id: id}
+	i.expiry.item, i.checkpoint.item = i, i
+	return i
 }
 
 // Batch holds the expirations and checkpoints that are due.
@@ -96,7 +94,8 @@ func NewExpirer(keys func(ID) int) *Expirer {
 func (e *Expirer) Start(now time.Time, term uint64, grace time.Duration, list func() []Lease) {
 	e.mu.Lock()
 	e.term, e.starting, e.began = term, true, now
-	e.items, e.queue, e.pending = make(map[ID]*item), nil, make(map[ID]bool)
+	e.items, e.pending = make(map[ID]*item), make(map[ID]bool)
+	e.expiries, e.checkpoints = nil, nil
 	e.mu.Unlock()
 	// Granted and Revoked already take effect while list runs, so no lease is missed. A lease that
 	// is revoked during that time may still be added below. That is harmless: when the lease
@@ -111,11 +110,11 @@ func (e *Expirer) Start(now time.Time, term uint64, grace time.Duration, list fu
 	e.notifyChanged()
 	for _, l := range leases {
 		if e.items[l.ID] == nil {
-			e.items[l.ID] = &item{
-				id: l.ID, grantIndex: l.GrantIndex, heapIndex: -1, inherited: true,
-				long: seconds(l.TTL) > CheckpointInterval,
-			}
-			e.set(e.items[l.ID], now, seconds(l.Left())+grace)
+			i := newItem(l.ID)
+			i.grantIndex, i.inherited = l.GrantIndex, true
+			i.long = seconds(l.TTL) > CheckpointInterval
+			e.items[l.ID] = i
+			e.set(i, now, seconds(l.Left())+grace)
 		}
 	}
 	chans.Signal(e.wake)
@@ -130,7 +129,8 @@ func (e *Expirer) Stop() {
 
 func (e *Expirer) stopLocked() {
 	e.term, e.starting = 0, false
-	e.items, e.queue, e.pending = nil, nil, nil
+	e.items, e.pending = nil, nil
+	e.expiries, e.checkpoints = nil, nil
 	e.release()
 	e.notifyChanged()
 }
@@ -164,7 +164,7 @@ func (e *Expirer) Granted(now time.Time, l Lease) {
 	}
 	i := e.items[l.ID]
 	if i == nil {
-		i = &item{id: l.ID, heapIndex: -1}
+		i = newItem(l.ID)
 		e.items[l.ID] = i
 	}
 	i.grantIndex, i.inherited = l.GrantIndex, false
@@ -192,9 +192,8 @@ func (e *Expirer) Expired(id ID) {
 
 func (e *Expirer) forget(id ID) {
 	if i := e.items[id]; i != nil {
-		if i.heapIndex >= 0 {
-			heap.Remove(&e.queue, i.heapIndex)
-		}
+		e.expiries.cancel(&i.expiry)
+		e.checkpoints.cancel(&i.checkpoint)
 		delete(e.items, id)
 	}
 	delete(e.pending, id) // the ID may be granted again before Settle
@@ -232,7 +231,7 @@ func (e *Expirer) Left(now time.Time, id ID) (left time.Duration, term uint64, e
 	if i == nil {
 		return 0, 0, ErrNotFound
 	}
-	return max(0, i.expiry.Sub(now)), e.term, nil
+	return max(0, i.expiry.at.Sub(now)), e.term, nil
 }
 
 // Next returns the time until the next expiration or checkpoint, and whether there is one. Wake
@@ -240,10 +239,14 @@ func (e *Expirer) Left(now time.Time, id ID) (left time.Duration, term uint64, e
 func (e *Expirer) Next(now time.Time) (wait time.Duration, ok bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if len(e.queue) == 0 {
+	if len(e.expiries) == 0 { // a lease with a checkpoint also has an expiry
 		return 0, false
 	}
-	return max(0, e.queue[0].due().Sub(now)), true
+	wait = e.expiries[0].at.Sub(now)
+	if len(e.checkpoints) > 0 {
+		wait = min(wait, e.checkpoints[0].at.Sub(now))
+	}
+	return max(0, wait), true
 }
 
 // Wake returns a channel that is signaled when Next should be called again.
@@ -257,29 +260,30 @@ func (e *Expirer) Take(now time.Time) Batch {
 	defer e.mu.Unlock()
 	b := Batch{Term: e.term}
 	keys := 0
-	for len(e.queue) > 0 && !e.queue[0].due().After(now) {
-		i := e.queue[0]
-		if !i.checkpoint.IsZero() && i.expiry.After(now) {
-			if len(b.Checkpoints) == maxBatchLeases {
-				break
-			}
-			left := i.expiry.Sub(now)
-			b.Checkpoints = append(b.Checkpoints, Lease{
-				ID: i.id, Remaining: max(1, int64((left+time.Second-1)/time.Second)),
-				GrantIndex: i.grantIndex,
-			})
-			e.set(i, now, left)
-			e.pending[i.id] = true
-			continue
-		}
-		n := e.keys(i.id)
-		if len(b.Expired) == maxBatchLeases || len(b.Expired) > 0 && keys+n > maxBatchKeys {
+	for e.expiries.isDue(now) && len(b.Expired) < maxBatchLeases {
+		i := e.expiries[0].item
+		keys += e.keys(i.id)
+		if len(b.Expired) > 0 && keys > maxBatchKeys {
 			break
 		}
-		keys += n
-		heap.Pop(&e.queue)
+		e.expiries.cancel(&i.expiry)
+		e.checkpoints.cancel(&i.checkpoint)
 		b.Expired = append(b.Expired, i.id)
 		b.GrantIndexes = append(b.GrantIndexes, i.grantIndex)
+		e.pending[i.id] = true
+	}
+	for e.checkpoints.isDue(now) && len(b.Checkpoints) < maxBatchLeases {
+		i := e.checkpoints[0].item
+		left := i.expiry.at.Sub(now)
+		if left <= 0 { // the lease expires in a later batch
+			e.checkpoints.cancel(&i.checkpoint)
+			continue
+		}
+		b.Checkpoints = append(b.Checkpoints, Lease{
+			ID: i.id, Remaining: int64((left + time.Second - 1) / time.Second),
+			GrantIndex: i.grantIndex,
+		})
+		e.set(i, now, left)
 		e.pending[i.id] = true
 	}
 	if !b.Empty() {
@@ -308,20 +312,17 @@ func (e *Expirer) Settle(now time.Time, b Batch, retry time.Duration) {
 	e.release()
 }
 
-// set sets an item's deadlines relative to now, and updates its position in the queue.
+// set sets an item's deadlines relative to now, and updates its positions in the queues.
 func (e *Expirer) set(i *item, now time.Time, left time.Duration) {
-	i.expiry, i.checkpoint = now.Add(left), time.Time{}
+	e.expiries.schedule(&i.expiry, now.Add(left))
 	interval := CheckpointInterval
 	if i.inherited { // a lease that is being renewed needs no early checkpoint
 		interval = min(interval, max(firstCheckpoint, now.Sub(e.began)))
 	}
 	if i.long && left > interval {
-		i.checkpoint = now.Add(interval)
-	}
-	if i.heapIndex < 0 {
-		heap.Push(&e.queue, i)
+		e.checkpoints.schedule(&i.checkpoint, now.Add(interval))
 	} else {
-		heap.Fix(&e.queue, i.heapIndex)
+		e.checkpoints.cancel(&i.checkpoint)
 	}
 }
 
@@ -329,30 +330,3 @@ func (e *Expirer) set(i *item, now time.Time, left time.Duration) {
 const maxSeconds = MaxTTL
 
 func seconds(n int64) time.Duration { return time.Duration(min(n, maxSeconds)) * time.Second }
-
-// queue is a min-heap of items, ordered by due time.
-type queue []*item
-
-func (q queue) Len() int           { return len(q) }
-func (q queue) Less(i, j int) bool { return q[i].due().Before(q[j].due()) }
-func (q queue) Swap(i, j int) {
-	q[i], q[j] = q[j], q[i]
-	q[i].heapIndex, q[j].heapIndex = i, j
-}
-
-// Push implements heap.Interface.
-func (q *queue) Push(x any) {
-	i := x.(*item)
-	i.heapIndex = len(*q)
-	*q = append(*q, i)
-}
-
-// Pop implements heap.Interface.
-func (q *queue) Pop() any {
-	last := len(*q) - 1
-	i := (*q)[last]
-	(*q)[last] = nil
-	*q = (*q)[:last]
-	i.heapIndex = -1
-	return i
-}

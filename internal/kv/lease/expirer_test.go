@@ -266,3 +266,24 @@ func TestBatchOfAnEarlierTermSettlesNothing(t *testing.T) {
 		t.Errorf("renewed a lease that is being revoked: %v", err)
 	}
 }
+
+func TestCheckpointsDoNotDelayAnExpiry(t *testing.T) {
+	const inherited, lock = 4 * maxBatchLeases, ID(1 << 20)
+	e := NewExpirer(func(ID) int { return 1 })
+	e.Start(start, 5, 0, func() (all []Lease) {
+		for id := range ID(inherited) {
+			all = append(all, Lease{ID: id + 1, TTL: 3600})
+		}
+		return append(all, Lease{ID: lock, TTL: 11})
+	})
+	b := wantTaken(t, e, after(12), lock)
+	e.Revoked(lock)
+	checkpoints := 0
+	for ; !b.Empty(); b = e.Take(after(12)) {
+		checkpoints += len(b.Checkpoints)
+		e.Settle(after(12), b, time.Second)
+	}
+	if checkpoints != inherited {
+		t.Errorf("%d checkpoints, want %d", checkpoints, inherited)
+	}
+}

@@ -31,12 +31,12 @@ type Deadline struct {
 func (e *Expirer) HandOver(now time.Time) Handover {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	h := Handover{Term: e.term, Leases: make([]Deadline, 0, len(e.queue))}
-	for _, i := range e.queue {
-		h.Leases = append(h.Leases, Deadline{i.id, i.grantIndex, i.expiry.Sub(now)})
+	h := Handover{Term: e.term, Leases: make([]Deadline, 0, len(e.expiries))}
+	for _, d := range e.expiries {
+		h.Leases = append(h.Leases, Deadline{d.item.id, d.item.grantIndex, d.at.Sub(now)})
 	}
 	for id := range e.pending {
-		if i := e.items[id]; i.heapIndex < 0 { // it has expired, but is not revoked yet
+		if i := e.items[id]; i.expiry.position == 0 { // it has expired, but is not revoked yet
 			h.Leases = append(h.Leases, Deadline{ID: id, GrantIndex: i.grantIndex})
 		}
 	}
@@ -61,7 +61,7 @@ func (e *Expirer) Inherit(now time.Time, h Handover, grace time.Duration) error 
 		if i == nil || i.grantIndex != d.GrantIndex || !i.inherited || e.pending[d.ID] {
 			continue
 		}
-		if left := max(d.Left, grace); left < i.expiry.Sub(now) {
+		if left := max(d.Left, grace); left < i.expiry.at.Sub(now) {
 			e.set(i, now, left)
 		}
 	}
