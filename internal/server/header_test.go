@@ -18,5 +18,4 @@ func TestHeadersNameTheLeader(t *testing.T) {
 	}
 	check(s.Keys.Put(t.Context(), &pb.PutRequest{Key: []byte("k")}))
 	check(s.Keys.Range(t.Context(), &pb.RangeRequest{Key: []byte("k")}))
-	check(s.Maintenance.Defragment(t.Context(), &pb.DefragmentRequest{}))
 }

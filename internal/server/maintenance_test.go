@@ -64,7 +64,11 @@ func TestQuotaMatchesEtcd(t *testing.T) {
 		&pb.CompactionRequest{Revision: s.store.Revision()}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.Maintenance.Defragment(ctx, &pb.DefragmentRequest{}); err != nil {
+	defragmented, err := s.Maintenance.Defragment(ctx, &pb.DefragmentRequest{})
+	if defragmented.GetHeader() != nil {
+		t.Errorf("the response has the header %v, unlike etcd's", defragmented.Header)
+	}
+	if err != nil {
 		t.Fatal(err)
 	}
 	if status, err = s.Monitor.Status(ctx, nil); err != nil || status.DbSize != 20<<10+4096+1+64 {

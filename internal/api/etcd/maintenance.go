@@ -5,7 +5,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
 
 	"github.com/kvorum/kvorum/internal/api/grpcserver"
 	"github.com/kvorum/kvorum/internal/server/admission"
@@ -32,11 +31,7 @@ func (s *maintenanceServer) Alarm(
 func (s *maintenanceServer) Defragment(
 	ctx context.Context, req *pb.DefragmentRequest,
 ) (*pb.DefragmentResponse, error) {
-	resp, err := s.member.Maintenance.Defragment(ctx, req)
-	if err == nil && len(metadata.ValueFromIncomingContext(ctx, jsonKey)) > 0 {
-		resp.Header = nil // scripts expect "{}" from the JSON gateway
-	}
-	return respond(resp, err)
+	return respond(s.member.Maintenance.Defragment(ctx, req))
 }
 
 func (s *maintenanceServer) Hash(

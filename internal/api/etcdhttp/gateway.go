@@ -90,6 +90,8 @@ func writeError(
 	if status.Convert(err).Message() == budget.ErrExhausted.Error() {
 		err = rpctypes.ErrGRPCRequestTooManyRequests
 	}
+	// Perl's Net::Etcd accepts trailers, but fails on one. They would only repeat the content type.
+	r.Header.Del("TE")
 	runtime.DefaultHTTPErrorHandler(ctx, mux, m, w, r, err)
 }
 

@@ -501,3 +501,15 @@ func (l *oneConn) Accept() (net.Conn, error) {
 
 func (l *oneConn) Close() error   { l.once.Do(func() { close(l.done) }); return nil }
 func (l *oneConn) Addr() net.Addr { return &net.TCPAddr{} }
+
+// Perl's Net::Etcd accepts trailers, but fails if it receives one.
+func TestGatewayErrorHasNoTrailer(t *testing.T) {
+	r := httptest.NewRequest("POST", "http://localhost/v3/kv/range", strings.NewReader("{}"))
+	r.Header.Set("TE", "trailers")
+	w := httptest.NewRecorder()
+	gatewayOf(t, 1000).ServeHTTP(w, r)
+	resp := w.Result()
+	if !strings.Contains(w.Body.String(), "compacted") || len(resp.Trailer) > 0 {
+		t.Errorf("the body %s has the trailer %v", w.Body, resp.Trailer)
+	}
+}

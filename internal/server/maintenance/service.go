@@ -101,5 +101,6 @@ func (s *Service) Defragment(
 	}
 	s.Local.Logger.Info("finished defragmentation", "took", time.Since(began))
 	s.Local.Observer.Took(local.Defragmentation, time.Since(began))
-	return &pb.DefragmentResponse{Header: s.Local.FillHeader(nil)}, nil
+	// etcd sends no header, and the tests of Rust's etcd-client require that.
+	return new(pb.DefragmentResponse), nil
 }
