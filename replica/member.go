@@ -61,8 +61,8 @@ type Status struct {
 	LogBytes int64
 	// LogWrittenBytes is the number of bytes written to the log since it was opened.
 	LogWrittenBytes uint64
-	// Unconfirmed is the number of entries from before the last restart whose commit is unknown.
-	// The member may have applied them then, but does so again only if a leader confirms them.
+	// Unconfirmed is the number of entries from before the last restart that the member may have
+	// applied then, but has not applied again. After the replay, they wait for a leader.
 	Unconfirmed int
 }
 

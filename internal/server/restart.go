@@ -13,11 +13,12 @@ import (
 // driver describes the replayed and the unconfirmed entries.
 
 // awaitReplay returns once the member may serve its own state, with or without a leader. If the
-// member stops first, it serves nothing, and its owner learns the reason from Done and Err.
+// member stops first, it admits no client, and Done and Err report the reason to its owner.
 func (s *Server) awaitReplay() {
 	select {
 	case <-s.Local.Replayed():
 	case <-s.Local.Done():
+		s.accessUnconfirmed.Store(true)
 		return
 	}
 	// The replay has issued tokens again that may have expired long ago.
@@ -35,18 +36,18 @@ func (s *Server) awaitReplay() {
 
 // unconfirmedChangesAccess reports whether an unconfirmed entry may change users or permissions.
 func (s *Server) unconfirmedChangesAccess() (changes bool, err error) {
-	enabled, following := s.Local.AuthEnabled(), s.Local.Etcd() != nil
-	reader := command.NewReader()
+	accounts, following := s.store.Auth(), s.Local.Etcd() != nil
+	reader, unconfirmed := command.NewReader(), accounts.Unconfirmed()
 	err = s.Local.VisitUnconfirmed(func(e *raftpb.Entry) {
 		for _, encoded := range commandsOf(e, following) {
 			c, err := reader.Read(encoded) // the store rejects an invalid command
-			if err == nil && c.Operation.MayChangeAccess(enabled) {
+			if err == nil && unconfirmed.MayChangeAccess(c.Request) {
 				changes = true
 			}
 		}
 	})
-	// A leader may have had an entry applied, and so skipped, since enabled was read.
-	return changes || enabled != s.Local.AuthEnabled(), err
+	// A leader may have had an entry applied, and so skipped, since the accounts were read.
+	return changes || accounts != s.store.Auth(), err
 }
 
 // commandsOf returns the commands of an entry. In etcd's log, an entry is one command.

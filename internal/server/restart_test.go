@@ -1,20 +1,27 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"math"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/server/access"
 	"github.com/kvorum/kvorum/internal/server/maintenance"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
 // crashingCluster is a cluster whose members can be restarted.
@@ -201,4 +208,65 @@ func TestReplayedTokenOpensAStreamOnlyIfTheLeaderAcceptsIt(t *testing.T) {
 			t.Errorf("got %v, want %v", err, want)
 		}
 	}
+}
+
+func TestFailingRequestClosesNothing(t *testing.T) {
+	t.Parallel()
+	p := newCrashingPair(t)
+	p.propose(putKey)
+	err := p.members[0].Requests.Propose(t.Context(), enableAuth)
+	if !errors.Is(err, auth.ErrRootUserNotExist) {
+		t.Fatal(err)
+	}
+	if version, err := staleVersion(t.Context(), p.cutPower(), auth.Caller{}); version != 1 {
+		t.Errorf("version %d, error %v", version, err)
+	}
+}
+
+// The replay ends before the entry that enables authentication, because the member stops at an
+// entry that it cannot decode.
+func TestFailedReplayFailsClosed(t *testing.T) {
+	t.Parallel()
+	p := newCrashingPair(t)
+	p.propose(putKey)
+	p.propose(addRoot...)
+	p.propose(enableAuth, putKey, putKey)
+	mustSucceed(t)(nil, p.members[1].Close())
+	m := p.members[0]
+	m.cfg.FS = m.cfg.FS.(*disk.FS).Crash(rand.New(rand.NewPCG(1, 2)), disk.Loss{})
+	mustSucceed(t)(nil, m.Close())
+	spoilEntry(t, m, func(data []byte) bool { return bytes.Contains(data, []byte(auth.Root)) })
+
+	cfg := m.cfg
+	cfg.PeerListeners = []net.Listener{p.listenAt(cfg.PeerListeners[0].Addr().String())}
+	s, err := Open(cfg)
+	mustSucceed(t)(s, err)
+	defer s.Close()
+	if s.Err() == nil || s.Local.AuthEnabled() {
+		t.Fatal("the replay has succeeded, so the test proves nothing")
+	}
+	_, err = s.Auth.BeginAdmin(t.Context(), "Shutdown")
+	if !errors.Is(err, access.ErrUnconfirmed) {
+		t.Errorf("a client without credentials got %v", err)
+	}
+}
+
+// spoilEntry makes the first matching entry of a stopped member undecodable. Its checksum is valid.
+func spoilEntry(t *testing.T, m *liveMember, matches func(data []byte) bool) {
+	log, err := raftlog.Open(raftlog.Options{
+		FS: m.cfg.FS, Dir: datadir.LogPath(m.cfg.FS, m.cfg.DataDir), SegmentSizeBytes: 64 << 10,
+		Identity: raftlog.Identity{Cluster: m.Local.ClusterID(), Member: m.Local.ID()},
+	})
+	mustSucceed(t)(log, err)
+	first, _ := log.FirstIndex()
+	last, _ := log.LastIndex()
+	entries, err := log.Entries(first, last+1, math.MaxUint64)
+	mustSucceed(t)(entries, err)
+	at := slices.IndexFunc(entries, func(e *raftpb.Entry) bool { return matches(e.GetData()) })
+	spoiled := proto.CloneOf(entries[at])
+	spoiled.Data = []byte{0xff}
+	mustSucceed(t)(nil, log.Append(raftlog.Batch{
+		Entries: append([]*raftpb.Entry{spoiled}, entries[at+1:]...), Sync: true,
+	}))
+	mustSucceed(t)(nil, log.Close())
 }

@@ -32,7 +32,7 @@ func (m *Member) endReplay() {
 // number.
 func (m *Member) unconfirmed() (first group.Index, count int) {
 	pos := m.cfg.Store.Position()
-	first = max(pos.Index, m.restart.committed) + 1
+	first = pos.Index + 1
 	if pos.Term > m.restart.lastTerm || first > m.restart.last {
 		return first, 0
 	}

@@ -72,12 +72,13 @@ func (m *Member) signalReplayed() {
 }
 
 // Unconfirmed returns the range of the entries from before the restart that this member may have
-// applied, but whose commit it does not know. The range is empty if first exceeds last.
+// applied then, but has not applied again. It includes committed entries that a failed replay has
+// left out. The range is empty if first exceeds last.
 func (m *Member) Unconfirmed() (first, last group.Index) {
 	pos := m.applier.Position()
 	// Once an entry of a later term is committed, no further entry of an earlier term can be.
 	if pos.Term > m.restart.last.Term {
 		return 1, 0 // an empty range
 	}
-	return max(pos.Index, m.restart.committed) + 1, m.restart.last.Index
+	return pos.Index + 1, m.restart.last.Index
 }
