@@ -29,7 +29,8 @@ func TestEmptyValues(t *testing.T) {
 
 		{args: "--trusted-ca-file= --peer-cert-allowed-cn= --client-crl-file="}, // no TLS
 		{args: "--auth-token= --cipher-suites= --wal-dir= --cors= --listen-metrics-urls="},
-		{args: peers + "--peer-cert-allowed-cn= --peer-cert-allowed-hostname=h"},
+		{args: peers + "--peer-trusted-ca-file=a --peer-cert-allowed-cn= " +
+			"--peer-cert-allowed-hostname=h"},
 		{args: clients, env: "ETCD_TRUSTED_CA_FILE= ETCD_DATA_DIR= ETCD_CONFIG_FILE="},
 		{args: "--initial-cluster= --join=http://h:1"},
 		{file: file + "trusted-ca-file: ''\ndata-dir:\npeer-transport-security: {allowed-cn: }"},

@@ -76,6 +76,10 @@ func (s *builder) build() (*node.Config, error) {
 	if name == "" {
 		return nil, usage.Errorf("--name is empty: specify a name for this member")
 	}
+	// This comes first, because an ignored setting is often the cause of the other errors.
+	if err := s.checkUnapplied(f.losesProtection); err != nil {
+		return nil, err
+	}
 	if err := cmp.Or(s.checkNumbers(), f.checkLimits()); err != nil {
 		return nil, err
 	}
@@ -132,10 +136,8 @@ func (s *builder) build() (*node.Config, error) {
 	if err := cmp.Or(s.addAutopilot(), s.addSecrets()); err != nil {
 		return nil, err
 	}
-	if !s.forCommand {
-		if err := cmp.Or(s.checkUnapplied(), s.checkEmpty()); err != nil {
-			return nil, err
-		}
+	if err := cmp.Or(s.checkUnapplied(s.misplacesData), s.checkEmpty()); err != nil {
+		return nil, err
 	}
 	s.Entry.BootstrapErr = f.checkBitnamiRestore()
 	s.Entry.Existing = f.Text("initial-cluster-state") == "existing"

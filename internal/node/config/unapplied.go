@@ -58,15 +58,15 @@ var (
 		`trusted-ca-file$|-allowed-|^(cipher-suites|cors|host-whitelist|user-rate-limits)$`)
 )
 
-// checkUnapplied returns an error if an ignored setting would have protected the member.
-func (s *builder) checkUnapplied() error {
+// checkUnapplied returns an error if the member ignores a setting that matters.
+func (s *builder) checkUnapplied(matters func(unappliedSetting) bool) error {
 	var problems []string
 	for _, u := range s.flags.unapplied {
-		if s.flags.losesProtection(u) || s.misplacesData(u) {
+		if matters(u) {
 			problems = append(problems, u.problem)
 		}
 	}
-	if len(problems) == 0 {
+	if len(problems) == 0 || s.forCommand {
 		return nil
 	}
 	return usage.Errorf("the member would ignore a setting that protects its data: %s: correct "+

@@ -97,10 +97,14 @@ func TestIgnoredProtectionPreventsTheStart(t *testing.T) {
 }
 
 func TestHarmlessIgnoredSettingsStart(t *testing.T) {
+	const (
+		clientTLS = "listen-client-urls: https://h:1\n" + clientBlock + "  key-file: k\n"
+		peerTLS   = "listen-peer-urls: https://h:2\n" + peerBlock + "  key-file: k\n"
+	)
 	expectStarts(t, []sources{
-		{file: clientBlock + "  ca-file: a\n  trusted-ca-file: a"},
-		{file: peerBlock + "  trusted-ca-file: a\n  ca-file: a\npeer-ca-file: a"},
-		{file: peerBlock + "  trusted-ca-file: a\n  peer-client-cert-auth: yes"},
+		{file: clientTLS + "  ca-file: a\n  trusted-ca-file: a"},
+		{file: peerTLS + "  trusted-ca-file: a\n  ca-file: a\npeer-ca-file: a"},
+		{file: peerTLS + "  trusted-ca-file: a\n  peer-client-cert-auth: yes"},
 		{file: peerBlock + "  peer-auto-tls: false\n  ca-file:\n  log-level: debug"},
 		{file: clientBlock + "cert-file: b\nproxy: off\nautopilt: true\nauth: {enabled: no}"},
 		{file: clientBlock + clientBlock},
@@ -109,7 +113,10 @@ func TestHarmlessIgnoredSettingsStart(t *testing.T) {
 		{file: "name: a", env: "ETCD_AUTH_TOKEN=jwt ETCD_CLIENT_CERT_AUTH=false KVORUM_DATA_DIR=."},
 		{file: "data-dir: a", env: "ETCD_DATA_DIR=/b ETCD_NAME=b"},
 		{file: "audit-log: a", env: "KVORUM_AUDIT_LOG=b"},
-		{args: "--trusted-ca-file=a", env: "ETCD_TRUSTED_CA_FILE=b ETCD_CA_FILE=a"},
+		{
+			args: "--listen-client-urls=https://h:1 --auto-tls --trusted-ca-file=a",
+			env:  "ETCD_TRUSTED_CA_FILE=b ETCD_CA_FILE=a",
+		},
 		{args: "--strict-auth", env: "KVORUM_STRICT_AUTH=0"},
 		// The variables of clients, of scripts, and of Kubernetes services.
 		{env: "KVORUM_CERT=a KVORUM_KEY=a KVORUM_CACERT=a KVORUM_PASSWORD=a ETCD_CLIENT_CERT=a"},
