@@ -4,7 +4,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 )
 
 // checkConfig returns the command that checks the member's flags, with more of them.
@@ -90,4 +95,23 @@ func TestBitnamiRestoreStopsOnlyABootstrap(t *testing.T) {
 	expect(t, 1, slices.Insert(empty.checkConfig(), 2, "--env-file="+environment), variable)
 	expect(t, exitUsage, empty.args, "would bootstrap an empty cluster")
 	withData.start(t)
+}
+
+// TestRefusalLeavesEtcdsData uses settings that only a running member needs.
+func TestRefusalLeavesEtcdsData(t *testing.T) {
+	for flag, want := range map[string]string{
+		"--auth-token=jwt":          "sign-method",
+		"--audit-log=missing/audit": "--audit-log",
+		"--initial-root-password=":  "--initial-root-password is empty",
+	} {
+		dir := t.TempDir()
+		data := filepath.Join(dir, "a")
+		must(t)(nil, os.CopyFS(data, os.DirFS("../../internal/migration/etcddir/testdata/3.7.3")))
+		s, _ := newMember(t, dir, "a")
+		expect(t, 1, s.checkConfig(flag), want)
+		r := runLine(t, "", append(s.args, flag)...)
+		if !strings.Contains(r.errOut, want) || datadir.Started(vfs.Default, data) {
+			t.Errorf("%s: expected a refusal before the migration, got %v", flag, r)
+		}
+	}
 }

@@ -69,6 +69,9 @@ func (s *starter) observeDisk(last startup.Failure) {
 // it, server.Open reports.
 func (s *starter) prepareDisk(disk startup.Disk, repairs bool) (startup.Disk, error) {
 	c := &s.Server
+	if err := s.checkBeforeMigration(); err != nil {
+		return disk, err
+	}
 	if err := server.PrepareDataDir(*c); err != nil {
 		return disk, err
 	}

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/server/monitor"
@@ -97,6 +99,21 @@ func (c Config) CheckSettings() error {
 	c = c.withDefaults()
 	_, _, err := c.readTLS()
 	return cmp.Or(err, c.checkDistinctAddresses(), c.Server.CheckSettings())
+}
+
+// checkBeforeMigration finds the invalid settings that would otherwise stop the member only after
+// it has converted etcd's data, when etcd no longer starts.
+func (c *Config) checkBeforeMigration() error {
+	s := c.Server
+	if !etcdmigrate.HasEtcdData(s.FS, s.DataDir) {
+		return nil
+	}
+	token, _ := auth.ParseOptions(s.AuthToken) // CheckSettings reports the error
+	if tlsconfig.IsPipe(token.PublicKey) || tlsconfig.IsPipe(token.PrivateKey) {
+		s.AuthToken = "" // its keys can be read only once
+	}
+	s.Logger = nil // server.Open logs the same warnings
+	return s.CheckSettings()
 }
 
 // checkBootstrap returns the reason why a member without data would not bootstrap its cluster.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/internal/server/request"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
@@ -25,7 +26,9 @@ func (c Config) CheckOpen() (id datadir.Identity, err error) {
 // CheckSettings is the part of CheckOpen that writes no file.
 func (c Config) CheckSettings() error {
 	s := &Server{cfg: c.withDefaults(), Auth: new(request.Guard)}
-	return cmp.Or(s.cfg.validate(!datadir.Started(s.cfg.FS, s.cfg.DataDir)), s.openAuthorizer())
+	c = s.cfg
+	started := datadir.Started(c.FS, c.DataDir) || etcdmigrate.HasEtcdData(c.FS, c.DataDir)
+	return cmp.Or(c.validate(!started), s.openAuthorizer())
 }
 
 // preflight returns an error if this member or a logical cluster on its machine would not return

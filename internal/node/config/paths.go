@@ -8,6 +8,9 @@ import (
 // tokenKeyOption matches an option of --auth-token that names a file.
 var tokenKeyOption = regexp.MustCompile(`^(pub|priv)-key=`)
 
+// logStream matches a log destination that is not a file.
+var logStream = regexp.MustCompile(`^(default|-|(/dev/)?std(out|err)|systemd/journal)$`)
+
 // MapPaths replaces the data directory and every other path of a file or directory in the flags. It
 // allows the configuration of a member in a container to be validated from outside.
 func (c *Config) MapPaths(translate func(path string) string) {
@@ -19,14 +22,16 @@ func (c *Config) MapPaths(translate func(path string) string) {
 		case v.text == "":
 		case strings.HasSuffix(name, "-file"), strings.HasSuffix(name, "-dir"), name == "archive-key":
 			v.text = translate(v.text)
-		case name == "auth-token":
-			options := strings.Split(v.text, ",")
-			for i, option := range options {
-				if key := tokenKeyOption.FindString(option); key != "" && key != option {
-					options[i] = key + translate(option[len(key):])
+		case name == "auth-token", name == "audit-log", name == "log-outputs":
+			items := strings.Split(v.text, ",")
+			for i, item := range items {
+				key := tokenKeyOption.FindString(item)
+				isLogFile := name != "auth-token" && !logStream.MatchString(item)
+				if key != item && (key != "" || isLogFile) {
+					items[i] = key + translate(item[len(key):])
 				}
 			}
-			v.text = strings.Join(options, ",")
+			v.text = strings.Join(items, ",")
 		}
 		c.values[name] = v
 	}

@@ -18,19 +18,31 @@ func Prepare(flags *config.Config) (*node.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := CheckLogs(flags, cfg); err != nil {
+		return nil, err
+	}
+	return cfg, nil
+}
+
+// CheckLogs returns an error if Run could not open the server log or the audit log.
+func CheckLogs(flags *config.Config, cfg *node.Config) error {
 	_, unused := io.Pipe() // the logger is discarded
 	testFile := func(path string) (io.WriteCloser, error) { return unused, checkAppend(path) }
 	_, closeLogs, err := openLogsWith(flags, Streams{}, testFile)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	closeLogs()
+	return checkAuditLog(cfg)
+}
+
+func checkAuditLog(cfg *node.Config) error {
 	if a := cfg.Server.Audit; a != nil && !config.IsStdout(a.Path) {
 		if err := checkAppend(a.Path); err != nil {
-			return nil, fmt.Errorf("--audit-log: %w", err)
+			return fmt.Errorf("--audit-log: %w: specify a file in a writable directory", err)
 		}
 	}
-	return cfg, nil
+	return nil
 }
 
 // reloader returns the value of node.Config.Reload.

@@ -41,6 +41,11 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 	// Log rotation and certificate renewal send SIGHUP, often to all members at the same time.
 	ctx, stopSignals := procgroup.NotifyTerminalClosed(ctx)
 	defer stopSignals()
+	if cfg.Entry.HadData { // etcd's data is converted before the audit log is opened
+		if err := checkAuditLog(cfg); err != nil {
+			return err
+		}
+	}
 	logger, closeLogs, err := openLogs(flags, std)
 	if err != nil {
 		return err

@@ -67,11 +67,12 @@ func TestFlags(t *testing.T) {
 	https := "--listen-client-urls=https://h:1 --advertise-client-urls=https://h:1 --key-file " +
 		file + " "
 	for args, want := range map[string]string{
-		"--name a":            `flags +ok`,
-		"--nmae a":            `flags +failed .*did you mean --name`,
-		"--enable-v2":         `flags +warning .*v2 API`,
-		"--force-new-cluster": `flags +failed .*remove the flag`,
-		"--auth-token=jwt":    `flags +failed .*sign-method`,
+		"--name a":              `flags +ok`,
+		"--nmae a":              `flags +failed .*did you mean --name`,
+		"--enable-v2":           `flags +warning .*v2 API`,
+		"--force-new-cluster":   `flags +failed .*remove the flag`,
+		"--enable-log-rotation": `flags +failed .*--log-outputs`,
+		"--auth-token=jwt":      `flags +failed .*sign-method`,
 		"--client-cert-auth --config-file " + open: `flags +failed .*disables --client-cert-auth`,
 		https + "--cert-file " + file:              `flags +failed .*cert-file`,
 		https + "--cert-file " + file + ".x":       `flags +unchecked`,

@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/migration/preflight"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
+	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/util/durable"
 )
@@ -82,7 +84,8 @@ func checkFlags(f *Findings, source *Source) (*config.Config, *node.Config) {
 		f.Add(check, Failed, "%s: a restart with --force-new-cluster would remove all other "+
 			"members: remove the flag", source.Origin)
 	default:
-		checkFiles(f, source, flags.Explain(member.CheckSettings()))
+		err := cmp.Or(member.CheckSettings(), daemon.CheckLogs(flags, member))
+		checkFiles(f, source, flags.Explain(err))
 	}
 	for _, n := range flags.Notices {
 		if n.Warn {
@@ -92,7 +95,7 @@ func checkFlags(f *Findings, source *Source) (*config.Config, *node.Config) {
 	return flags, member
 }
 
-// checkFiles reports err, the result of the checks that read the certificates and keys.
+// checkFiles reports err, the result of the checks that open the certificates, keys and logs.
 func checkFiles(f *Findings, source *Source, err error) {
 	const check = "flags"
 	switch {
