@@ -28,7 +28,7 @@ func TestCheckProduction(t *testing.T) {
 		echo 'archive: /mnt/not-mounted' >>/etc/kvorum/kvorum.yaml
 		systemctl restart kvorum`)
 	fails("backup_failing")
-	c.mustRun("b", `echo 'strict-auth: true' >>/etc/kvorum/kvorum.yaml`) // awaits a restart
+	c.mustRun("b", `echo 'max-leases: 1234' >>/etc/kvorum/kvorum.yaml`) // awaits a restart
 	fails("security_setting_ignored backup_failing")
 	c.mustRun("b", `grep 'a test failed: .* is empty on this member' report
 		cp saved.yaml /etc/kvorum/kvorum.yaml

@@ -59,9 +59,11 @@ func TestEmptyMemberWaitsBesideItsBackup(t *testing.T) {
 	if runInSubprocess(t) {
 		return
 	}
-	volumes, archive := filepath.Join(t.TempDir(), "volumes"), t.TempDir()
+	volumes, archive := filepath.Join(t.TempDir(), "volumes"), t.TempDir()+"/new"
 	members := newFounders(t, volumes, []string{"a", "b", "c"}, "--archive="+archive, stableLeader)
 	a, b, late := members[0], members[1], members[2]
+	expect(t, 0, a.checkConfig(), "does not exist")
+	must(t)(nil, os.Mkdir(archive, 0o700)) // fails if the check has created it
 	a.run(t)
 	b.run(t)
 	eventually(t, a.command("put", "key", "value"), "")

@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/raft/backupflags"
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/server/monitor"
@@ -127,7 +128,13 @@ func (c *Config) checkBootstrap(ctx context.Context) error {
 	case c.Entry.Existing, len(c.Entry.Join.At) > 0:
 		return nil
 	}
-	e := joiner{c}
+	e := joiner{new(*c)}
+	if a := c.Server.Archive; a != nil && filepath.IsAbs(a.Store.String()) {
+		found, err := durable.Exists(c.Server.FS, a.Store.String())
+		if !found && err == nil { // a search would create the directory
+			e.Server.Archive = nil
+		}
+	}
 	if cluster, _ := e.findCluster(ctx); cluster != nil && cluster.Quorum {
 		return nil
 	}
@@ -151,18 +158,20 @@ func (c *Config) checkArchive(ctx context.Context) (note string, _ error) {
 	if a == nil {
 		return "", nil
 	}
-	origin, readErr := archive.ReadOrigin(ctx, a.Store)
+	if err := backupflags.Problem(a.Store); err != nil {
+		return "", err
+	}
 	if dir := a.Store.String(); filepath.IsAbs(dir) {
 		err := cmp.Or(a.CheckStore(), datadir.CheckCreate(c.Server.FS, dir))
 		if found, _ := durable.Exists(c.Server.FS, dir); !found || err != nil {
-			return "does not exist, so a start would create it: check its volume",
-				cmp.Or(err, readErr)
+			return "does not exist, so a start would create it: check its volume", err
 		}
 	}
+	origin, err := archive.ReadOrigin(ctx, a.Store)
 	if origin.Unreadable {
 		note = "has backups that are corrupt or need another --archive-key"
 	}
-	return note, readErr
+	return note, err
 }
 
 // advertisedURLs returns the TCP URLs at which clients and peers expect the member.

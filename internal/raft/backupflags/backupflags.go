@@ -30,6 +30,12 @@ func Disabled(store archive.Store, err error) archive.Store {
 	return disabledStore{location: store.String(), err: err}
 }
 
+// Problem returns the error that was passed to Disabled, or nil for any other store.
+func Problem(store archive.Store) error {
+	disabled, _ := store.(disabledStore)
+	return disabled.err
+}
+
 type disabledStore struct {
 	location string
 	err      error
