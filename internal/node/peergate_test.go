@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"sync"
 	"testing"
 	"time"
 
@@ -57,12 +58,14 @@ func startSecureCluster(t *testing.T, size int, tune func(*secureCluster, *Confi
 		c.Server.Tuning.BcryptCost, c.Entry.AskMax = 4, time.Millisecond
 		tune(s, c)
 	}
-	for _, c := range configs {
-		n := must(Open(t.Context(), c))
-		t.Cleanup(func() { _ = n.Close() })
-		s.nodes = append(s.nodes, n)
+	s.nodes = make([]*Node, size)
+	var opening sync.WaitGroup // a member with a revocation list waits for its peers
+	for i, c := range configs {
+		opening.Go(func() { s.nodes[i] = must(Open(t.Context(), c)) })
 	}
+	opening.Wait()
 	for _, n := range s.nodes {
+		t.Cleanup(func() { _ = n.Close() })
 		<-n.Ready()
 	}
 	return s
