@@ -333,8 +333,8 @@ func TestDecisionOnAnOldCopy(t *testing.T) {
 		"archive 9, removed 20 old":                excludedCopy,
 
 		"stopped 9 left committed, stopped 20 left old":        eligibleCopy,
-		"stopped 5 left committed, stopped 20 left forked old": eligibleCopy,
-		"stopped 9 left committed, stopped 20 left forked old": divergentCopy,
+		"stopped 5 left committed, stopped 20 left forked committed old": eligibleCopy,
+		"stopped 9 left committed, stopped 20 left forked committed old": divergentCopy,
 		"stopped 9 noids committed, stopped 20 noids old":      divergentCopy,
 	} {
 		s := surveyOf(survey)

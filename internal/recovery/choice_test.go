@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -34,6 +35,55 @@ func TestDecisionOnTheNewestSource(t *testing.T) {
 		for _, sources := range [][]*Source{{c.older, c.newer}, {c.newer, c.older}} {
 			if got := (&Survey{Sources: sources}).Newest(); got != c.newer {
 				t.Errorf("%s: the newest is %+v", name, got)
+			}
+		}
+	}
+}
+
+// Of five voters, the leader of term 4 has committed entries 10 to 40 of term 2, and is lost. One
+// survivor still has an uncommitted entry 10 of term 3 instead.
+func TestDecisionKeepsCommittedEntries(t *testing.T) {
+	member := func(name string, committed group.Index, epochs ...history.Epoch) *Source {
+		h := &history.History{Epochs: epochs, Committed: committed}
+		return &Source{
+			Name: name, State: Stopped, history: h,
+			Term: uint64(h.Last().Term), Index: uint64(h.Last().Index),
+		}
+	}
+	second := func(last group.Index) history.Epoch {
+		return history.Epoch{Term: 2, First: 2, Last: last, ID: 7}
+	}
+	third := func(last group.Index) history.Epoch {
+		return history.Epoch{Term: 3, First: 10, Last: last, ID: 8}
+	}
+	archive := func(term, index uint64) *Source {
+		return &Source{Name: "archive", State: Restorable, Term: term, Index: index}
+	}
+	var (
+		deposed     = member("deposed", 9, second(9), third(10))
+		longDeposed = member("long deposed", 9, second(9), third(60))
+		informed    = member("informed", 40, second(40))
+		uninformed  = member("uninformed", 9, second(45))
+		leader      = member("leader", 10, second(9), third(10))
+	)
+	for _, newestFirst := range [][]*Source{
+		{informed, deposed},
+		{informed, longDeposed},
+		{uninformed, informed, deposed},
+		{uninformed, archive(2, 40), deposed},
+		{archive(2, 40), longDeposed},
+		{deposed, uninformed},
+		{leader, uninformed},
+		{longDeposed, archive(2, 9)},
+		{longDeposed, archive(0, 40)},
+	} {
+		for i := range newestFirst {
+			rotated := slices.Concat(newestFirst[i:], newestFirst[:i])
+			for range 2 {
+				if got := (&Survey{Sources: rotated}).Newest(); got != newestFirst[0] {
+					t.Errorf("%s is the newest, want %s", got.Name, newestFirst[0].Name)
+				}
+				slices.Reverse(rotated)
 			}
 		}
 	}

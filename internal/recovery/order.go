@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // This file decides which of two sources has the newer data, and what a copy is worth beside the
@@ -12,20 +14,52 @@ import (
 
 // compare orders two sources from older to newer data.
 func compare(a, b *Source) int {
-	gap := a.Revision - b.Revision
 	switch {
-	case max(gap, -gap) > restore.RevisionBump/2:
-		// One of them descends from a restore or a recovery, which raises the revision by
-		// RevisionBump and starts a new log. The terms and indexes are then unrelated.
+	case !shareLog(a, b):
 		return cmp.Compare(a.Revision, b.Revision)
-	case a.State == Restorable && a.Index > b.Index:
-		// The archive has only committed entries, so a shorter log lacks some, whatever its term.
+	case a.overrules(b):
 		return 1
-	case b.State == Restorable && b.Index > a.Index:
+	case b.overrules(a):
 		return -1
 	}
 	// Raft's rule for the more up-to-date log (section 5.4.1 of the paper).
 	return cmp.Or(cmp.Compare(a.Term, b.Term), cmp.Compare(a.Index, b.Index))
+}
+
+// shareLog is false if one source descends from a restore or a recovery, which raises the revision
+// by RevisionBump and starts a new log. The terms and indexes are then unrelated.
+func shareLog(a, b *Source) bool {
+	gap := a.Revision - b.Revision
+	return max(gap, -gap) <= restore.RevisionBump/2
+}
+
+// overrules reports whether s has committed entries that other lacks. Raft's rule protects those
+// only among a majority: an uncommitted entry of a later term can take their place in one log.
+func (s *Source) overrules(other *Source) bool {
+	switch {
+	case !shareLog(s, other):
+		return false
+	case s.State == Restorable:
+		// The archive has only committed entries, so a shorter log lacks some, whatever its term.
+		return s.Index > other.Index || other.hasOtherUncommitted(s.Term, s.Index)
+	case s.history == nil || other.history == nil:
+		return false
+	}
+	// If each lacks committed entries of the other, they conflict, or their past is unknown.
+	shared := s.history.Shared(*other.history)
+	return shared > 0 && shared < s.history.Committed && shared >= other.history.Committed
+}
+
+// hasOtherUncommitted reports whether s has an uncommitted entry of another term at an index. A
+// term of 0 is unknown.
+func (s *Source) hasOtherUncommitted(term, index uint64) bool {
+	at := group.Index(index)
+	if s.history == nil || term == 0 || at <= s.history.Committed {
+		return false
+	}
+	return slices.ContainsFunc(s.history.Epochs, func(e history.Epoch) bool {
+		return e.First <= at && at <= e.Last && uint64(e.Term) != term
+	})
 }
 
 // isAheadOf reports whether s has readable or salvageable writes that other lacks.
@@ -46,7 +80,11 @@ func (s *Survey) Newest() *Source { return newestOf(s.Sources) }
 
 func newestOf(sources []*Source) (newest *Source) {
 	for _, source := range sources {
-		if source.usable() && (newest == nil || compare(source, newest) > 0) {
+		// compare is not transitive: an overruled source can have a later term than a third one.
+		overruled := slices.ContainsFunc(sources, func(other *Source) bool {
+			return other.usable() && other.overrules(source)
+		})
+		if source.usable() && !overruled && (newest == nil || compare(source, newest) > 0) {
 			newest = source
 		}
 	}
