@@ -293,7 +293,9 @@ func (x *Exchange) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "invalid request: "+err.Error(), http.StatusBadRequest)
 		return
 	}
-	x.adopt(request, true)
+	// The peer port admits a revoked voter while the quorum needs it.
+	isRevoked := r.TLS != nil && x.revokesPeer(r.TLS.PeerCertificates)
+	x.adopt(request, !isRevoked)
 	response, _ := x.current()
 	if x.cfg.ClientCertFile != "" {
 		response[clientChainKey] = encodeChain(tlsconfig.CertificatesIn(x.cfg.ClientCertFile))

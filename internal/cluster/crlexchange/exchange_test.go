@@ -4,6 +4,10 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
 	"log/slog"
 	"math/big"
 	"net/http"
@@ -193,6 +197,36 @@ func TestMessageLimit(t *testing.T) {
 		m.exchange.Load().ServeHTTP(w, httptest.NewRequest("POST", Path, bytes.NewReader(body)))
 		if w.Code != want {
 			t.Errorf("a request of %d bytes got the status %d, want %d", len(body), w.Code, want)
+		}
+	}
+}
+
+// A revoked voter that the quorum needs still reaches the peer port. An unverified list of its
+// choice could displace the real list of an intermediate CA.
+func TestRevokedCallerAddsNoUnverifiedList(t *testing.T) {
+	ca := certtest.NewAuthority(t, t.TempDir(), "ca")
+	chainOf := func(name string) []*x509.Certificate {
+		return tlsconfig.CertificatesIn(ca.Issue(name, name).Cert)
+	}
+	revoked, valid := chainOf("revoked"), chainOf("valid")
+	lists := tlsconfig.NewSharedLists(tlsconfig.Options{TrustedCAFile: ca.File},
+		ca.Revoke("peers.crl", true, revoked[0].SerialNumber))
+	list, err := os.ReadFile(ca.NewIntermediate("issuing").Revoke("i.crl", false, big.NewInt(7)))
+	if err := errors.Join(err, lists.Reload()); err != nil {
+		t.Fatal(err)
+	}
+	x := Start(Config{
+		Lists: map[string]*tlsconfig.SharedLists{"peer": lists}, FS: vfs.NewMem(),
+		File: "lists.json", Logger: slog.New(slog.DiscardHandler),
+	})
+	defer x.Close()
+	for want, chain := range [][]*x509.Certificate{revoked, valid} {
+		body, _ := json.Marshal(message{unverifiedKey: {list}})
+		r := httptest.NewRequest("POST", Path, bytes.NewReader(body))
+		r.TLS = &tls.ConnectionState{PeerCertificates: chain}
+		x.ServeHTTP(httptest.NewRecorder(), r)
+		if _, unverified, _ := lists.Lists(); len(unverified) != want {
+			t.Errorf("%d unverified lists after a request of %s", len(unverified), chain[0].Subject)
 		}
 	}
 }
