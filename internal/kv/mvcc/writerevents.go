@@ -12,6 +12,10 @@ func (w *Writer) Record(expected int) {
 	w.events = make([]Event, 0, expected)
 }
 
+// maxEventsWithPrevious limits the events of a batch that carry their previous pair, which doubles
+// their memory. Watchers read the others from the store.
+const maxEventsWithPrevious = 1 << 14
+
 // RecordPrevious adds the previous pair to the recorded events if its value is cached. Once it has
 // been replaced, only Pebble has the value.
 func (w *Writer) RecordPrevious() { w.recordsPrevious = true }
@@ -40,7 +44,7 @@ func (w *Writer) addEvent(e *index.Entry, value []byte, old *index.Entry) {
 
 // previousValue returns the value of Event.Previous for a change that replaces old, or nil.
 func (w *Writer) previousValue(old *index.Entry) *[]byte {
-	if !w.recordsPrevious || old == nil {
+	if !w.recordsPrevious || old == nil || len(w.events) >= maxEventsWithPrevious {
 		return nil
 	}
 	// A value that is too large to cache is left out even while it is in memory before its Commit.

@@ -2,11 +2,14 @@ package watch
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 )
@@ -120,4 +123,51 @@ func TestLargeResponsesTakeTurns(t *testing.T) {
 			t.Errorf("got %d responses after %v", n, time.Since(began))
 		}
 	})
+}
+
+// writeLarge makes one revision of several times largeRevisionBytes, and returns its event count.
+func (w *world) writeLarge() int {
+	var changes []string
+	for i := range 3 * largeRevisionBytes / (64 << 10) {
+		changes = append(changes, fmt.Sprint("a", i, "=", strings.Repeat("x", 64<<10)))
+	}
+	w.write(changes...)
+	return len(changes)
+}
+
+func TestLargeRevisionsTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(Options{RingBytes: 1 << 20, RevisionBytes: 1 << 30})
+		streams := []*Stream{w.hub.NewStream(), w.hub.NewStream()}
+		for _, s := range streams {
+			s.Create(Spec{Key: []byte("a"), End: []byte("b")})
+			drain(s)
+		}
+		count, began := w.writeLarge(), time.Now()
+		for i, s := range streams { // their clients do not read
+			got := s.Next().EventCount()
+			if waited := time.Since(began); got != count || waited != time.Duration(i)*slotTimeout {
+				t.Errorf("stream %d got %d of %d events after %v", i, got, count, waited)
+			}
+		}
+	})
+}
+
+func TestEvictedRevisionAllocatesNoEvents(t *testing.T) {
+	w := newWorld(Options{RingBytes: 1 << 10})
+	changes := make([]mvcc.Event, 10_000)
+	for i := range changes {
+		changes[i].KV = &mvccpb.KeyValue{Key: []byte("a")}
+	}
+	revision := w.source.revision
+	allocations := testing.AllocsPerRun(1, func() {
+		revision++
+		for i := range changes {
+			changes[i].Revision.Main = revision
+		}
+		w.hub.Applied(revision, changes, true)
+	})
+	if allocations > 10 {
+		t.Errorf("%v allocations", allocations)
+	}
 }

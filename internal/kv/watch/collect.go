@@ -78,6 +78,9 @@ func (c collector) addChanges(changes []mvcc.Revision, shared bool) {
 			maxBytes -= maxBytes / 2
 		}
 		c.w.stream.slot.acquire(c.hub)
+		if c.size > largeRevisionBytes {
+			c.w.stream.slot.acquireLarge(c.hub)
+		}
 		events, n, err := c.hub.history.read(changes[:wanted], maxBytes, shared)
 		c.Reason, changes = err, changes[n:]
 		c.addEvents(events)

@@ -42,8 +42,9 @@ type Options struct {
 	// StreamWatchers limits the number of watchers on one stream.
 	StreamWatchers int
 	// RevisionBytes limits the events of one revision that a watcher receives, including previous
-	// values. A watcher that exceeds it is canceled with ErrRevisionTooLarge. The default is no
-	// limit.
+	// values. A watcher that exceeds it is canceled with ErrRevisionTooLarge. Only one stream at a
+	// time reads a large revision from the store, so the limit holds for any number of watchers. The
+	// default is no limit.
 	RevisionBytes int
 	// HistoryReads limits the streams that read events from the store or encode a large response,
 	// at the same time; see slot. The default is no limit.
@@ -101,6 +102,7 @@ type Hub struct {
 	source    Source
 	history   history
 	reading   chan struct{} // semaphore for Options.HistoryReads
+	large     chan struct{} // semaphore for the revisions above largeRevisionBytes
 	delivered atomic.Uint64 // events delivered, counted once per watcher
 	// permissionChanges counts the calls of PermissionsChanged. It is written with mu held.
 	permissionChanges atomic.Uint64
@@ -127,6 +129,10 @@ func NewHub(source Source, opts Options) *Hub {
 	}
 	h.history.source, h.history.maxBytes = source, h.opts.RingBytes
 	h.reading = make(chan struct{}, h.opts.HistoryReads)
+	h.large = make(chan struct{}, math.MaxInt32)
+	if opts.RevisionBytes > 0 {
+		h.large = make(chan struct{}, 1)
+	}
 	h.ring = ring{maxBytes: h.opts.RingBytes, first: h.revision + 1}
 	return h
 }
@@ -155,7 +161,18 @@ func (h *Hub) Applied(revision int64, events []mvcc.Event, recorded bool) {
 		h.allBehind(before + 1) // a stream may have been opened during this Apply
 		return
 	}
-	added := newEvents(events, false)
+	// A delete of many keys would need several times its memory for events that the ring evicts at
+	// once. The watchers read those from the store.
+	evicted := h.ring.countEvicted(events)
+	if evicted > 0 {
+		h.ring.reset(events[evicted-1].Revision.Main + 1)
+		e := new(event)
+		for _, change := range events[:evicted] {
+			e.Event = change
+			h.notify(e)
+		}
+	}
+	added := newEvents(events[evicted:], false)
 	h.ring.add(added)
 	for _, e := range added {
 		h.notify(e)

@@ -3,6 +3,8 @@ package watch
 import (
 	"slices"
 	"sort"
+
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
 )
 
 // ring buffers the most recent events. Invariant: it holds all events of the revisions from first
@@ -37,6 +39,22 @@ func (r *ring) add(events []*event) {
 		r.bytes += e.SizeBytes()
 	}
 	r.trim()
+}
+
+// countEvicted returns how many of the changes belong to revisions that the later ones would evict.
+func (r *ring) countEvicted(changes []mvcc.Event) int {
+	size := 0
+	for i, change := range slices.Backward(changes) {
+		size += change.SizeBytes()
+		if size <= r.maxBytes {
+			continue
+		}
+		for i < len(changes) && changes[i].Revision.Main == change.Revision.Main {
+			i++
+		}
+		return i
+	}
+	return 0
 }
 
 // charge adds the size of an event's encoding to the size of the ring.

@@ -9,6 +9,9 @@ const (
 	// minSlotBytes is the size above which a response keeps its stream's slot. Only a large
 	// revision makes a response that large.
 	minSlotBytes = 2 * DefaultResponseBytes
+	// largeRevisionBytes is the size from which streams take turns to read a revision. It exceeds
+	// a single write of the default size with its previous value.
+	largeRevisionBytes = 4 << 20
 	// slotTimeout is how long a response keeps the slot if the client does not read.
 	slotTimeout = 100 * time.Millisecond
 )
@@ -23,6 +26,7 @@ const (
 // Except for free, the methods belong to the goroutine that calls Next.
 type slot struct {
 	held  atomic.Bool
+	large atomic.Bool // the slot includes Hub.large
 	timer *time.Timer // nil unless a response keeps the slot
 }
 
@@ -30,6 +34,15 @@ func (s *slot) acquire(h *Hub) {
 	if !s.held.Load() {
 		h.reading <- struct{}{}
 		s.held.Store(true)
+	}
+}
+
+// acquireLarge waits until no other stream holds a large revision. The slot must be held already:
+// the opposite order could deadlock.
+func (s *slot) acquireLarge(h *Hub) {
+	if !s.large.Load() {
+		h.large <- struct{}{}
+		s.large.Store(true)
 	}
 }
 
@@ -54,6 +67,9 @@ func (s *slot) stopTimer() {
 
 // free is safe for concurrent use.
 func (s *slot) free(h *Hub) {
+	if s.large.Load() && s.large.Swap(false) {
+		<-h.large
+	}
 	if s.held.Load() && s.held.Swap(false) {
 		<-h.reading
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/raft/sizing"
 	"github.com/kvorum/kvorum/internal/server/traffic"
 	"github.com/kvorum/kvorum/internal/util/budget"
@@ -41,6 +42,7 @@ func (s *fakeStore) cluster() *Cluster {
 	c := newController(Config{Limits: sizing.LimitsFor(128*mib, mib)})
 	return c.NewCluster(Root, Member{
 		Store: func() Store { return s }, Logger: c.cfg.Logger,
+		Hub:       func() *watch.Hub { return new(watch.Hub) },
 		Audit:     func(proto.Message, bool) error { return nil },
 		Authorize: func(context.Context, auth.Caller, proto.Message) error { return nil },
 		Quota:     func() int64 { return 1000 }, Compacts: func() bool { return false },

@@ -137,15 +137,20 @@ func (g *governor) awaitsReclaim(usedBytes int64) bool {
 }
 
 // reserveDelete returns ErrDeleteTooLarge unless there is memory to delete that many keys at once.
-func (g *governor) reserveDelete(keys int64) error {
+func (g *governor) reserveDelete(keys int64, isWatched bool) error {
 	// The budget may have been removed since the delete was admitted.
 	l := g.Limits()
 	if keys <= smallDeleteKeys || l.TotalBytes == 0 {
 		return nil
 	}
+	needed := keys * deleteBytes
+	if isWatched {
+		// The watchers read the events again, one after the other, and up to their limit.
+		needed += min(needed, l.ResponseBytes)
+	}
 	// Concurrent deletes share the free memory. The next update measures what they have used.
-	if g.used.Add(keys*deleteBytes) > l.UsableBytes {
-		g.used.Add(-keys * deleteBytes)
+	if g.used.Add(needed) > l.UsableBytes {
+		g.used.Add(-needed)
 		return ErrDeleteTooLarge
 	}
 	return nil

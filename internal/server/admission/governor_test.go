@@ -57,9 +57,20 @@ func TestDeletesShareTheFreeMemory(t *testing.T) {
 		keys int64
 		want error
 	}{{10_001, ErrDeleteTooLarge}, {10_000, nil}, {1001, ErrDeleteTooLarge}, {1000, nil}} {
-		if err := g.reserveDelete(step.keys); !errors.Is(err, step.want) {
+		if err := g.reserveDelete(step.keys, false); !errors.Is(err, step.want) {
 			t.Errorf("step %d: got %v, want %v", i, err, step.want)
 		}
+	}
+}
+
+func TestWatchedDeleteReservesMore(t *testing.T) {
+	g := newGovernor(sizing.LimitsFor(128*mib, mib))
+	g.update(g.Limits().UsableBytes - 10_000*deleteBytes)
+	if err := g.reserveDelete(5001, true); !errors.Is(err, ErrDeleteTooLarge) {
+		t.Errorf("without memory for the watchers: %v", err)
+	}
+	if err := g.reserveDelete(5000, true); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -91,7 +91,7 @@ func (c *Cluster) checkDelete(ctx context.Context, t *Ticket) error {
 		}
 		keys += resp.Count
 	}
-	return c.reserveDelete(keys)
+	return c.reserveDelete(keys, c.member.Hub().Recording())
 }
 
 // rangeDeletes returns the deletes of key ranges in a request, from both branches of a transaction.
