@@ -107,8 +107,12 @@ func TestRestoreAllStores(t *testing.T) {
 	a.halt()
 	expect(t, 0, append(dryRun, "--rev=2", "--name=a",
 		"--initial-cluster=a=http://h:1,b=http://i:1"), "2000000002")
-	expect(t, 0, []string{"archive", "status", place, "--all"}, "shop-")
+	expect(t, 0, []string{"archive", "status", place}, "shop-")
 	expect(t, 0, []string{"archive", "verify", place, "--all"})
+	ends, _ := filepath.Glob(filepath.Join(parts[0], "run-*", "end*"))
+	must(t)(nil, os.WriteFile(ends[len(ends)-1], []byte("corrupt"), 0o600))
+	expect(t, 1, []string{"archive", "verify", place}, "shop-")
+	expect(t, 0, []string{"archive", "verify", place, "--all=false"})
 	if err := os.RemoveAll(parts[0]); err != nil {
 		t.Fatal(err)
 	}

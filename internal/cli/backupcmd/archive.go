@@ -204,7 +204,7 @@ age is a few seconds, even if there are no writes.
 The command reads only object names and metadata, and lists missing objects. The exit status is 1
 if objects are missing or the latest point in time cannot be restored. Losses that the cluster has
 since repaired with a new base snapshot are reported only by "kvorum archive verify", which reads
-every object. With --all, only that command detects a logical cluster that has no archive at all.`,
+every object. Only its --all detects a logical cluster that has no archive at all.`,
 		Example: "  kvorum archive status /mnt/backup/kvorum\n" +
 			"  kvorum archive status s3://backups/kvorum -o json",
 		Args: suggest.Exact("URL"),
@@ -212,7 +212,7 @@ every object. With --all, only that command detects a logical cluster that has n
 	var output terminal.OutputFlag
 	output.Add(cmd)
 	open := addArchiveKeyFlag(cmd)
-	all := addArchiveAllFlag(cmd)
+	cmd.Flags().Bool("all", true, "include the archives of all logical clusters")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		store, err := open(args[0])
 		if err != nil {
@@ -222,7 +222,7 @@ every object. With --all, only that command detects a logical cluster that has n
 		if err != nil {
 			return err
 		}
-		out.Clusters = clusterStatuses(cmd, archiveParts(cmd, store, out.catalog, *all)[1:])
+		out.Clusters = clusterStatuses(cmd, archiveParts(cmd, store, out.catalog)[1:])
 		if output.JSON() {
 			err = terminal.PrintJSON(cmd.OutOrStdout(), out)
 		} else {
@@ -309,8 +309,8 @@ func newArchiveVerifyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify URL",
 		Short: "Check an archive for corrupt or missing objects",
-		Long: `Read every object, verify its checksum, and check that no object is missing. Each problem is
-listed, and the exit status is 1 if there are any.
+		Long: `Read every object, including those of logical clusters, verify its checksum, and check that no
+object is missing. Each problem is listed, and the exit status is 1 if there are any.
 
 An asterisk in the name of a missing object stands for the part of the name that is unknown. Files
 that do not belong to the archive are ignored.
@@ -319,7 +319,8 @@ that do not belong to the archive are ignored.
 		Example: "  kvorum archive verify /mnt/backup/kvorum --all",
 		Args:    suggest.Exact("URL"),
 	}
-	all := addArchiveAllFlag(cmd)
+	all := cmd.Flags().Bool("all", false,
+		"also check that each logical cluster has a backup; --all=false reads only the root's")
 	var output terminal.OutputFlag
 	output.Add(cmd)
 	open := addArchiveKeyFlag(cmd)
@@ -332,7 +333,7 @@ that do not belong to the archive are ignored.
 		if err != nil {
 			return fmt.Errorf("archive verify: %w", err)
 		}
-		problems, size, err := verifyParts(cmd, archiveParts(cmd, store, c, *all))
+		problems, size, err := verifyParts(cmd, archiveParts(cmd, store, c))
 		if err == nil && len(problems) == 0 && *all {
 			problems, err = unrestorableClusters(cmd.Context(), cmd.ErrOrStderr(), store)
 		}

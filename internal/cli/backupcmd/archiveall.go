@@ -17,7 +17,6 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/terminal"
-	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -28,12 +27,12 @@ type archivePart struct {
 	store  archive.Store
 }
 
-// archiveParts returns the root's archive and, if all is set, those of its logical clusters.
-// Otherwise it notes that they are left out.
-func archiveParts(
-	cmd *cobra.Command, root archive.Store, c *archive.Catalog, all bool,
-) []archivePart {
+// archiveParts returns the root's archive and, unless --all=false, those of its logical clusters.
+func archiveParts(cmd *cobra.Command, root archive.Store, c *archive.Catalog) []archivePart {
 	parts := []archivePart{{store: root}}
+	if all := cmd.Flags().Lookup("all"); all.Changed && all.Value.String() == "false" {
+		return parts
+	}
 	for _, object := range c.Unknown { // sorted by name
 		path := strings.Split(object, "/")
 		if len(path) < 4 || path[0] != datadir.ClustersDir || !runDirectory.MatchString(path[2]) {
@@ -44,16 +43,7 @@ func archiveParts(
 				archivePart{prefix, archive.Below(archive.Below(root, path[0]), path[1])})
 		}
 	}
-	if !all && len(parts) > 1 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: skipped %s: pass --all for the whole backup\n",
-			textutil.Pluralize(len(parts)-1, "logical cluster"))
-		return parts[:1]
-	}
 	return parts
-}
-
-func addArchiveAllFlag(cmd *cobra.Command) *bool {
-	return cmd.Flags().Bool("all", false, "include the archives of all logical clusters")
 }
 
 // unrestorableClusters returns a problem for each logical cluster of the root's latest state that
