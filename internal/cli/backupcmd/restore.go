@@ -187,6 +187,11 @@ func (c *restoreCommand) restore(source *restore.Archive) (err error) {
 }
 
 func (c *restoreCommand) review(l *restore.Loaded, source *restore.Archive) error {
+	if c.repeatsRevisions(l) {
+		return usage.Errorf("data that was set aside on this machine has reached revision %d, so "+
+			"clients would see revisions twice: restore this member alone, with only its name in "+
+			"--initial-cluster, and start the others with --join", l.Reached)
+	}
 	c.Job.Plan.Losses = []string{
 		fmt.Sprintf("Writes after %s do not come back.", cmdutil.FormatTime(l.Time)),
 	}

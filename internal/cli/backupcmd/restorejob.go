@@ -122,6 +122,13 @@ func (r *RestoreRun) PrintPlan(out io.Writer) {
 	r.shown = len(r.Job.Plan.Warnings)
 }
 
+// repeatsRevisions reports whether a default jump ends below the data that was set aside. That
+// happens only with peers, because a member without them takes its own disk into account.
+func (r *RestoreRun) repeatsRevisions(l *restore.Loaded) bool {
+	isDefault := !r.Job.Revisions.Exact && !r.Rehearsal
+	return isDefault && r.Job.Plan.Stores[0].NextRevision <= l.Reached
+}
+
 // approveFence prints the plan of a new cluster, and has it confirmed if that would fence one that
 // may be running. former is that cluster's ID, and lastWrite the end of its archive.
 func (r *RestoreRun) approveFence(target restore.Member, former uint64, lastWrite time.Time) error {

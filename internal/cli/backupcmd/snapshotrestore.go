@@ -190,7 +190,7 @@ func importSnapshot(
 		})
 	}
 	job.Review = func(l *restore.Loaded) error {
-		if !revisions.Exact && !run.Rehearsal && root.NextRevision <= l.Reached {
+		if run.repeatsRevisions(l) {
 			return usage.Errorf("data that was set aside on this machine has reached revision %d, "+
 				"so clients would see revisions twice: restore every member with --bump-revision "+
 				"%d", l.Reached, l.SafeBump())
@@ -253,8 +253,11 @@ func reviewImportFence(
 	}
 	isOwn := func(h *archive.History) bool { return h.Group == fmt.Sprintf("%x", l.Cluster) }
 	switch {
+	case len(catalog.Histories) == 0 && !f.AllowUnfenced:
+		return lastWrite, usage.Errorf("%s holds no backup to fence: mount it or, if it is lost, "+
+			"omit --archive", f.Archive)
 	case len(catalog.Histories) == 0:
-		plan.Warn("%s holds no backup to fence: check that it is mounted", f.Archive)
+		plan.Warn("%s holds no backup to fence", f.Archive)
 	case l.Cluster == 0:
 		plan.Warn("the snapshot has no cluster ID: check that %s is its archive", f.Archive)
 	case !slices.ContainsFunc(catalog.Histories, isOwn):
