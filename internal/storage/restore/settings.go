@@ -128,7 +128,7 @@ func (j *Job) readEvidence(ctx context.Context, opts store.Options) (all []later
 		}
 		if err != nil {
 			j.Plan.Warn("%s", unknownChanges(err))
-			found = laterAuth{isLocal: found.isLocal, reached: found.reached, highest: found.highest}
+			found.Table = auth.Table{} // the revisions are still evidence
 		}
 		all = append(all, found)
 		if err := datadir.Clear(opts.FS, opts.Dir); err != nil {
