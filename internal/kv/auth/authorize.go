@@ -18,6 +18,8 @@ type Identity struct {
 // lease has none.
 type Leases interface {
 	AttachedKeys(lease int64) []string
+	// AttachedSpan returns, in constant time, inclusive bounds of those keys. They may be wider.
+	AttachedSpan(lease int64) (first, last string)
 }
 
 // Checker authorizes the requests of one caller. Each method checks every part of its request. The
@@ -124,6 +126,11 @@ func (s *State) attached(
 		return err
 	}
 	if leases == nil || s.RequireAdmin(id) == nil {
+		return nil
+	}
+	// One permission usually covers all keys, of which a lease can have very many.
+	first, last := leases.AttachedSpan(lease)
+	if check(id, []byte(first), []byte(last+"\x00")) == nil {
 		return nil
 	}
 	for _, key := range leases.AttachedKeys(lease) {

@@ -2,6 +2,7 @@ package auth
 
 import (
 	"encoding/base64"
+	"slices"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -73,3 +74,10 @@ func as(s *State, user string) Identity {
 type attached map[int64][]string
 
 func (a attached) AttachedKeys(id int64) []string { return a[id] }
+
+func (a attached) AttachedSpan(id int64) (first, last string) {
+	if len(a[id]) == 0 {
+		return "", ""
+	}
+	return slices.Min(a[id]), slices.Max(a[id])
+}

@@ -76,6 +76,8 @@ type Table struct {
 type row struct {
 	Lease
 	keys map[string]struct{} // nil until a key is attached
+	// Every key is in [first, last]. Detaching a key does not narrow that span.
+	first, last string
 }
 
 // NewTable returns an empty table.
@@ -111,6 +113,16 @@ func (t *Table) Attached(id ID) []string {
 		keys = append(keys, key)
 	}
 	return keys
+}
+
+// Span returns two keys between which, inclusively, all keys of a lease lie.
+func (t *Table) Span(id ID) (first, last string) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if r := t.rows[id]; r != nil {
+		return r.first, r.last
+	}
+	return "", ""
 }
 
 // KeyCount returns the number of keys attached to a lease.
@@ -178,6 +190,10 @@ func (t *Table) Move(key string, old, new ID) {
 		if r.keys == nil {
 			r.keys = make(map[string]struct{})
 		}
+		if len(r.keys) == 0 {
+			r.first, r.last = key, key
+		}
+		r.first, r.last = min(r.first, key), max(r.last, key)
 		r.keys[key] = struct{}{}
 		t.attachedBytes.Add(keyBytes(key))
 	}

@@ -113,3 +113,21 @@ func FuzzDecodeRecord(f *testing.F) {
 		}
 	})
 }
+
+func TestSpanBoundsTheAttachedKeys(t *testing.T) {
+	table := NewTable()
+	table.rows[1] = &row{}
+	for _, key := range []string{"m", "x", "c"} {
+		table.Move(key, 0, 1)
+	}
+	if first, last := table.Span(1); first != "c" || last != "x" {
+		t.Errorf("the span is [%s, %s]", first, last)
+	}
+	for _, key := range table.Keys(1) {
+		table.Move(key, 1, 0)
+	}
+	table.Move("z", 0, 1)
+	if first, last := table.Span(1); first != "z" || last != "z" {
+		t.Errorf("after the lease was empty, the span is [%s, %s]", first, last)
+	}
+}

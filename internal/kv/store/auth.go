@@ -64,6 +64,15 @@ type leaseKeys struct{ *lease.Table }
 
 func (l leaseKeys) AttachedKeys(id int64) []string { return l.Attached(lease.ID(id)) }
 
+func (l leaseKeys) AttachedSpan(id int64) (first, last string) { return l.Span(lease.ID(id)) }
+
+// AttachedSpan implements auth.Leases.
+func (r *metadataReader) AttachedSpan(id int64) (first, last string) {
+	g := r.db.acquire()
+	defer r.db.release(g)
+	return g.leases.Span(lease.ID(id))
+}
+
 // AttachedKeys implements auth.Leases. It returns the keys attached to a lease as of this member's
 // applied index.
 func (r *metadataReader) AttachedKeys(id int64) []string {

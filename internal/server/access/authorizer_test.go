@@ -25,10 +25,11 @@ type accountStore struct {
 	denials int
 }
 
-func (s *accountStore) Auth() *auth.State           { return s.state }
-func (s *accountStore) Position() group.Position    { return group.Position{Index: 5} }
-func (s *accountStore) Leases() []lease.Lease       { return []lease.Lease{{ID: 1}} }
-func (s *accountStore) AttachedKeys(int64) []string { return []string{"k"} }
+func (s *accountStore) Auth() *auth.State                { return s.state }
+func (s *accountStore) Position() group.Position         { return group.Position{Index: 5} }
+func (s *accountStore) Leases() []lease.Lease            { return []lease.Lease{{ID: 1}} }
+func (s *accountStore) AttachedKeys(int64) []string      { return []string{"k"} }
+func (s *accountStore) AttachedSpan(int64) (_, _ string) { return "k", "k" }
 
 func (s *accountStore) apply(req *pb.InternalRaftRequest) (proto.Message, []auth.TokenChange) {
 	w := s.state.Begin()
