@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/server/archiver"
@@ -38,6 +39,9 @@ func (c *Config) safeguards() map[string]string {
 	add("user-rate-limits", len(s.Fairness.Limits) > 0,
 		digest(s.Fairness.Limits, s.Fairness.DefaultLimit))
 
+	if s.EtcdVersion != "" { // a member that joins later does not need the flag
+		add("etcd-version", true, strings.TrimPrefix(s.EtcdVersion, "v"))
+	}
 	addSwitch("kubernetes-shares", s.KubernetesShares)
 	addSwitch("forbid-open-clusters", c.ForbidOpenClusters)
 	addSwitch("strict-auth", s.StrictAuth)
