@@ -39,6 +39,17 @@ func TestUpNarratesAPartitionOfItsLeader(t *testing.T) {
 	u.end(t)
 }
 
+func TestUpAddsANodeWhileTheFirstIsCutOff(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := filepath.Join(t.TempDir(), "cluster")
+	u := startUp(t, dir, "--nodes=4", "--base-port", strconv.Itoa(freeBase(t)))
+	expect(t, 0, []string{"up", "--dir", dir, "partition", "node1"})
+	expect(t, 0, []string{"up", "--dir", dir, "add"}, "node5")
+	u.end(t)
+}
+
 func TestOnlyAMemberOfUpAcceptsFaults(t *testing.T) {
 	s, _ := newMember(t, t.TempDir(), "a")
 	s.start(t)

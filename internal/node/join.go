@@ -205,7 +205,12 @@ func (e joiner) addSelf(
 
 func (e joiner) otherClientURLs(cluster *bootstrap.Cluster) (urls []string) {
 	for _, m := range cluster.Members {
-		if !m.IsAt(e.ownURLs()) {
+		switch {
+		case m.IsAt(e.ownURLs()):
+		case slices.Contains(m.ClientURLs, cluster.At), slices.Contains(m.PeerURLs, cluster.At):
+			// The client prefers the first URL, and another member may be partitioned.
+			urls = slices.Concat(m.ClientURLs, urls)
+		default:
 			urls = append(urls, m.ClientURLs...)
 		}
 	}

@@ -51,7 +51,8 @@ func (c *Cluster) add(ctx context.Context, req Request) error {
 		err = waitNamed(ctx, conn, name)
 	}
 	if err != nil {
-		return fmt.Errorf("%w; run \"kvorum up remove %s\" to remove the node", err, name)
+		return fmt.Errorf("%w; a node joins only if the enlarged cluster would have a quorum "+
+			"without it: heal or start the others, or run \"kvorum up remove %s\"", err, name)
 	}
 	return nil
 }
@@ -91,34 +92,64 @@ func memberNames(ctx context.Context, conn *client.Client) (names []string, err 
 	return names, nil
 }
 
+// authStatus is a node's response to AuthStatus, which requires a quorum.
+type authStatus struct {
+	url     string
+	hasAuth bool
+	err     error
+}
+
+// firstWithQuorum returns the first successful response of the nodes, or else the last failure.
+// A node that "kvorum up partition" has cut off still accepts connections.
+func firstWithQuorum(ctx context.Context, urls []string) authStatus {
+	responses := make(chan authStatus, len(urls))
+	for _, url := range urls {
+		go func() {
+			conn, err := client.Open(client.Config{Endpoints: []string{url}})
+			if err != nil {
+				responses <- authStatus{err: err}
+				return
+			}
+			defer conn.Close()
+			resp, err := client.AuthRequest(ctx, conn, pb.AuthClient.AuthStatus,
+				&pb.AuthStatusRequest{})
+			responses <- authStatus{url, resp.GetEnabled(), err}
+		}()
+	}
+	last := authStatus{err: errors.New("there is no other node")}
+	for range urls {
+		last = <-responses
+		if last.err == nil {
+			break
+		}
+	}
+	return last
+}
+
 // open returns a client that is authorized to change the membership. It is called before a node is
 // created, so that a failure does not leave behind a node that cannot join. If authentication is
 // disabled, open clears the credentials in req.
 func (c *Cluster) open(
 	ctx context.Context, at []string, req *Request,
 ) (*client.Client, error) {
-	cfg := client.Config{Endpoints: at}
-	conn, err := client.Open(cfg)
-	if err != nil {
-		return nil, err
-	}
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	resp, err := client.AuthRequest(ctx, conn, pb.AuthClient.AuthStatus, &pb.AuthStatusRequest{})
-	if err == nil && !resp.Enabled {
-		req.User, req.Password = "", ""
-		return conn, nil
+	node := firstWithQuorum(ctx, at)
+	if node.err != nil {
+		return nil, errhint.Member("up "+req.Action, node.err)
 	}
-	_ = conn.Close()
-	if err != nil {
-		return nil, errhint.Member("up "+req.Action, err)
+	cfg := client.Config{Endpoints: []string{node.url}}
+	if !node.hasAuth {
+		req.User, req.Password = "", ""
+		return client.Open(cfg)
 	}
 	if req.User == "" {
 		return nil, usage.Errorf("up %s: authentication is enabled: pass --user root",
 			req.Action)
 	}
 	cfg.User, cfg.Password = req.User, req.Password
-	if conn, err = client.Open(cfg); err != nil {
+	conn, err := client.Open(cfg)
+	if err != nil {
 		return nil, err
 	}
 	// Only root may list users, so this checks for the root role.
