@@ -50,6 +50,8 @@ func (s *builder) requiresValue(name string) bool {
 		"hold-upgrade", "host-whitelist", "max-leases", "shared-crl-file", "strict-auth",
 		"user-rate-limits", "witness":
 		return true
+	case "archive-all-days", "archive-daily-days", "archive-weekly-days":
+		return s.Server.Archive != nil
 	case "audit-log-reads", "audit-log-on-failure":
 		return s.Server.Audit != nil
 	case "trusted-ca-file", "cert-auth", "client-cert-auth":

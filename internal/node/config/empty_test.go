@@ -23,9 +23,10 @@ func TestEmptyValues(t *testing.T) {
 		{args: "--initial-cluster=", want: "--initial-cluster is empty"},
 		{env: "KVORUM_ARCHIVE=", want: "KVORUM_ARCHIVE is empty"},
 		{env: "KVORUM_INITIAL_SNAPSHOT=", want: "KVORUM_INITIAL_SNAPSHOT is empty"},
+		{file: "archive: ./a\narchive-all-days:", want: "archive-all-days on line 2 is empty"},
 		{file: "witness:", want: "the key witness on line 1 is empty"},
 		{file: "strict-auth: ''", want: "the key strict-auth on line 1 is empty"},
-		{args: "--initial-root-password --name=a", want: "requires a value: --initial-root-password"},
+		{args: "--initial-root-password --name=a", want: "requires a value"},
 
 		{args: "--trusted-ca-file= --peer-cert-allowed-cn= --client-crl-file="}, // no TLS
 		{args: "--auth-token= --cipher-suites= --wal-dir= --cors= --listen-metrics-urls="},

@@ -18,8 +18,8 @@ import (
 const (
 	// minInterval is the shortest timeout, and the shortest interval of a periodic task.
 	minInterval = time.Millisecond
-	// minBareDuration is the shortest duration that a file may give in nanoseconds. A smaller number
-	// was meant as seconds or milliseconds.
+	// minBareDuration is the shortest duration that a file may give in nanoseconds. A smaller
+	// number was meant as seconds or milliseconds.
 	minBareDuration = 100 * time.Millisecond
 	// minRequestBytes leaves room for a request with a short key and value.
 	minRequestBytes = 128

@@ -39,8 +39,8 @@ type Input struct {
 	Arguments []string
 	// Environment holds NAME=value pairs, as returned by os.Environ.
 	Environment []string
-	// ReadFile reads the configuration file and the password file. If it is nil, os.ReadFile is used
-	// with a size limit.
+	// ReadFile reads the configuration file and the password file. If it is nil, os.ReadFile is
+	// used with a size limit.
 	ReadFile func(path string) ([]byte, error)
 }
 

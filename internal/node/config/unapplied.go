@@ -33,8 +33,9 @@ var securityWord = regexp.MustCompile(`(^|[-_.])(allowed|audit|auth|authenticati
 
 // otherProtections are the protections that neither their group nor securityWord identifies.
 var otherProtections = []string{
-	"archive", "archive-key", "autopilot-marker", "config-file", "console-read-only",
-	"hold-upgrade", "max-leases", "user-rate-limits", "witness",
+	"archive", "archive-all-days", "archive-daily-days", "archive-key", "archive-weekly-days",
+	"autopilot-marker", "config-file", "console-read-only", "hold-upgrade", "max-leases",
+	"user-rate-limits", "witness",
 }
 
 // neutralFlag matches the flags of the group Security that restrict nobody.
@@ -53,9 +54,9 @@ func (f *Flag) isProtection() bool {
 var (
 	// With a cumulative flag, two values were probably both meant to apply.
 	cumulativeFlag = regexp.MustCompile(`-crl-file$|^audit-log-reads$`)
-	// With a restricting flag, the value in use may admit more clients than the other one.
+	// With a restricting flag, the value in use may admit more clients, or keep fewer backups.
 	restrictingFlag = regexp.MustCompile(
-		`trusted-ca-file$|-allowed-|^(cipher-suites|cors|host-whitelist|user-rate-limits)$`)
+		`trusted-ca-file$|-allowed-|-days$|^(cipher-suites|cors|host-whitelist|user-rate-limits)$`)
 )
 
 // checkUnapplied returns an error if the member ignores a setting that matters.

@@ -48,6 +48,7 @@ func TestIgnoredProtectionPreventsTheStart(t *testing.T) {
 		{file: "initialRootPassword: x", want: "initialrootpassword"},
 		{file: "root-password: x", want: "root-password"},
 		{file: "archive: ./a\narchive_key: k", want: "archive_key on line 2"},
+		{file: "archive: ./a\narchive_all_days: 90", want: "did you mean archive-all-days?"},
 		{file: "archiv: ./a", want: "archiv on"},
 		{file: "strictauth: true", want: "the key strictauth"},
 		{file: "enable-auth: true", want: "the key enable-auth"},
