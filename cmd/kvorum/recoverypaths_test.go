@@ -242,6 +242,11 @@ func TestRecoverFindsThatTheClusterHasStartedEmpty(t *testing.T) {
 	awaitArchived(t, place, 2)
 	a.halt()
 	must(t)(nil, os.RemoveAll(filepath.Join(dir, "a")))
+	withArchive := a.args
+	a.args = a.args[:len(a.args)-1] // beside its backup, the member would not bootstrap
+	a.start(t)
+	a.halt()
+	a.args = withArchive
 	a.start(t)
 	expect(t, 1, a.command("get", "lost"), "not found")
 	expect(t, 1, a.recoverWith("--all", "--dry-run"), "Procedure: restore-backup",
