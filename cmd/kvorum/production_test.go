@@ -70,7 +70,7 @@ func TestCheckProductionWithDefaults(t *testing.T) {
 	expect(0, "status --wait"+at)
 	r := expect(exitFailure, "check production -o json"+at)
 	for code := range strings.FieldsSeq(`auth_disabled client_port_open peer_port_open
-		logical_cluster_open open_clusters_allowed too_few_members backup_missing
+		logical_cluster_open too_few_members backup_missing
 		compaction_disabled memory_budget_missing autopilot_disabled`) {
 		if !strings.Contains(r.out, `"`+code+`","severity":"error"`) {
 			t.Errorf("no error %s in %v", code, r)

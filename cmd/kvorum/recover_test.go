@@ -173,7 +173,10 @@ func TestRecoverWithWitness(t *testing.T) {
 		t.Fatal(err)
 	}
 	d, _ := newMember(t, dir, "d", "--archive="+place)
-	expect(t, 0, d.recoverWith("--yes"), "WARNING: failed to fence", "kvorum witness add")
+	expect(t, 1, d.recoverWith("--yes"), "failed to fence", "--allow-unfenced")
+	expect(t, 1, b.recoverWith("--yes"), "cannot fence", "--allow-unfenced")
+	expect(t, 0, d.recoverWith("--yes", "--allow-unfenced"), "WARNING: failed to fence",
+		"kvorum witness add")
 	expect(t, 0, b.recoverWith("--dry-run"), "The witness could not be read")
 	if err := os.Rename(share+".unmounted", share); err != nil {
 		t.Fatal(err)

@@ -37,19 +37,20 @@ func TestRestoresFence(t *testing.T) {
 			if command == "import" {
 				args = []string{"snapshot", "restore", file}
 				fence = append(fence, "--archive="+place)
-				expect(t, exitUsage, with(fence...), "--bump-revision 1000000000")
-				fence = append(fence, "--mark-compacted")
+				expect(t, exitUsage, with(append(fence, "--bump-revision=0")...),
+					"--bump-revision 1000000000")
 			} else {
 				expect(t, exitUsage, with(), "--all requires --fence")
 			}
 			expect(t, 0, with("--rehearsal"), "This is a rehearsal")
 			expect(t, 0, with("--fence=false"), "No witness or archive is fenced")
 			expect(t, 0, with(append(fence, "--dry-run")...), "the witness at", "the archive at")
+			expect(t, exitUsage, with(fence...), "pass --yes")
 			expect(t, 0, a.command("put", "key", "later"))
 			awaitArchived(t, place, 3)
 			awaitResult(t, 0, a.command("witness", "status"), "healthy")
 
-			expect(t, 0, with(fence...), "ends its backup")
+			expect(t, 0, with(append(fence, "--yes")...), "ends its backup")
 			expect(t, 0, a.command("put", "key", "fenced"))
 			awaitResult(t, 1, a.command("witness", "status"), "invalid")
 			awaitResult(t, 1, a.command("status"), "fenced its archive")
@@ -172,7 +173,8 @@ func TestClusterCreatePrintsPlan(t *testing.T) {
 	}
 	expect(t, exitUsage, create("--dry-run"), "requires a snapshot or an archive")
 	awaitResult(t, 0, create("--dry-run", "--from-archive=shop", "-o=json"), "1000000002")
-	expect(t, 0, create("--dry-run", "--from-snapshot="+file), "copy has 1 key", "issued again")
+	expect(t, 0, create("--dry-run", "--from-snapshot="+file, "--bump-revision=0"),
+		"copy has 1 key", "issued again")
 	if left, _ := filepath.Glob(filepath.Join(dir, "a", "clusters", "copy-*")); len(left) > 0 {
 		t.Errorf("a dry run has left %v", left)
 	}
@@ -372,7 +374,7 @@ func TestPasswordWithoutAQuorum(t *testing.T) {
 	awaitResult(t, 0, a.command("get", "key", "--stale", root), "value")
 	expect(t, 0, a.command("member", "list", "--stale", root), b.peerURL())
 	expect(t, exitFailure, a.command("get", "key", "--stale", "--user=root:wrong"), "password")
-	save := a.command("snapshot", "save", filepath.Join(dir, "a.db"), root)
+	save := a.command("snapshot", "save", filepath.Join(dir, "a.db"), root, "--stale")
 	awaitResult(t, 0, append(save, "--timeout=500ms"), "may be stale")
 }
 
@@ -422,7 +424,7 @@ func TestPlansWeighAllEvidence(t *testing.T) {
 	expect(t, 0, []string{"set-aside", filepath.Join(dir, "a"), wal})
 	args := []string{"snapshot", "restore", file, a.args[1], a.args[2], wal,
 		"--initial-cluster=a=" + peer}
-	expect(t, 0, append(args, "--dry-run"), "full access")
-	expect(t, 0, args, "full access")
+	expect(t, 0, append(args, "--dry-run", "--revive-revoked-access"), "enabled authentication")
+	expect(t, 0, args, "latest users and roles are kept")
 	a.start(t)
 }

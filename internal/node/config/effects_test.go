@@ -219,8 +219,8 @@ var effects = map[string]struct {
 		"--max-learners=5", func(s *node.Config) any { return s.Server.MaxLearners }, "1", "5",
 	},
 	"max-request-bytes": {
-		"--max-request-bytes=5", func(s *node.Config) any { return s.Server.MaxRequestBytes },
-		"1572864", "5",
+		"--max-request-bytes=500", func(s *node.Config) any { return s.Server.MaxRequestBytes },
+		"1572864", "500",
 	},
 	"enable-grpc-gateway": {
 		"--enable-grpc-gateway=false", func(s *node.Config) any { return s.HTTP.Gateway }, "true",
@@ -590,9 +590,9 @@ func TestAutoCompaction(t *testing.T) {
 		{"periodic", "0h", "0s 0"},
 		{"revision", "0", "0s 0"}, {"revision", "1000", "0s 1000"},
 		{"periodic", "x", "error"}, {"periodic", "-1", "error"},
-		{"revision", "1h", "0s 3600000000000"},
+		{"revision", "1h", "error"},
 		{"revision", "-1", "error"}, {"periodic", "-1h", "error"},
-		{"periodic", "9999999999", "2562047h0m0s 0"},
+		{"periodic", "9999999999", "error"},
 	} {
 		got := "error"
 		if s, err := parseAs(Etcd, "--auto-compaction-mode="+c.mode,

@@ -31,9 +31,8 @@ func load(t *testing.T, args, file string) (*node.Config, string, error) {
 // TestStartsWhereEtcdStarts covers settings that look wrong but do not stop etcd.
 func TestStartsWhereEtcdStarts(t *testing.T) {
 	for _, c := range []struct{ args, file, warning string }{
-		{args: "--bcrypt-cost=99", warning: "bcrypt-cost"},
+		{args: "--bcrypt-cost=0", warning: "bcrypt-cost"},
 		{args: "--max-txn-ops=0 --max-request-bytes=0", warning: "max-request-bytes"},
-		{args: "--auto-compaction-mode=revision --auto-compaction-retention=1h", warning: "never"},
 		{args: "--snapshot-count=18446744073709551615"},
 		{args: "--max-request-bytes=2147483647", warning: "using the maximum"},
 		{args: "--cert-file=without-key"},

@@ -19,6 +19,8 @@ func example(f *Flag) (text, printed string) {
 	switch {
 	case f.Choices != nil:
 		text = f.Choices[slices.IndexFunc(f.Choices, func(c string) bool { return c != f.Default })]
+	case f.Name == "etcd-version":
+		text = "3.5.21"
 	case f.Kind == Bool:
 		text = fmt.Sprint(f.Default == "false")
 	case f.Kind == Int, f.Kind == Uint, f.Kind == Uint32:

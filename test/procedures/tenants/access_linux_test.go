@@ -175,7 +175,8 @@ func TestOperatorNeedsNoTenantKey(t *testing.T) {
 	r.succeeds("get k"+asNext, "raised")
 	r.succeeds("cluster update a --release-names", "")
 	r.fails("get k"+asFirst, "permission denied")
-	r.succeeds("cluster update a --no-client-names", "anyone who can connect")
+	r.fails("cluster update a --no-client-names", "enable authentication in a first")
+	r.fails("cluster create open --port="+harness.Port(t), "specify --root-password")
 }
 
 func TestClosedFromTheStart(t *testing.T) {
@@ -185,7 +186,7 @@ func TestClosedFromTheStart(t *testing.T) {
 	r.succeeds("cluster create open --port="+harness.Port(t), "anyone who can connect")
 	r.succeeds("put k imported", "")
 	r.succeeds("user add root --no-password", "")
-	r.succeeds("snapshot save open.db", "")
+	r.succeeds("snapshot save open.db --root-only", "")
 	r.Stop(r.Members...)
 	r.start("--forbid-open-clusters")
 	for _, source := range []string{"", " --from-snapshot=open.db"} {
@@ -248,12 +249,12 @@ func TestTenantSeesNothingOfTheMachine(t *testing.T) {
 	}
 }
 
-func TestRootsMetricsCanRequireTheRootRole(t *testing.T) {
+func TestRootsMetricsRequireTheRootRole(t *testing.T) {
 	t.Parallel()
 	r := newRoot(t, harness.Config{Size: 1})
 	metrics := "http://" + harness.Ports(t, 1)[0]
 	r.start("--enable-pprof", "--listen-metrics-urls="+metrics)
-	tenant, url := r.create("a --root-password=own"), r.Endpoints()[0]
+	url := r.Endpoints()[0]
 	r.EnableAuth("secret")
 	expect := func(status, url string) {
 		t.Helper()
@@ -263,8 +264,7 @@ func TestRootsMetricsCanRequireTheRootRole(t *testing.T) {
 		})
 	}
 	expect("200", url+"/metrics")
-	r.Stop(r.Members...)
-	r.start("--forbid-open-clusters")
+	tenant := r.create("a --root-password=own")
 	for _, path := range []string{"/metrics", "/debug/vars", "/debug/pprof/cmdline"} {
 		expect("401", url+path)
 		expect("401", strings.Replace(url, "//", "//root:own@", 1)+path)
@@ -274,4 +274,10 @@ func TestRootsMetricsCanRequireTheRootRole(t *testing.T) {
 	for _, open := range []string{url + "/readyz", metrics + "/metrics", tenant + "/metrics"} {
 		expect("200", open)
 	}
+	r.fails("auth disable --user=root:own --endpoints="+tenant, "--forbid-open-clusters")
+
+	r.Stop(r.Members...)
+	r.start("--forbid-open-clusters=false")
+	expect("200", url+"/metrics")
+	r.succeeds("cluster create open --port="+harness.Port(t), "anyone who can connect")
 }
