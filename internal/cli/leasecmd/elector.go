@@ -36,6 +36,9 @@ sidecar or as a wrapper. With --http, every elector reports the current leader:
   /events   a stream of server-sent events: the current leader, then each change as it happens
   others    {"name":"ID"}; the name is empty while there is no leader
 
+An elector reports its own --id only while it leads. If another instance with the same ID leads,
+the name is empty.
+
 Every response carries the fencing token in the Kvorum-Fencing-Token header. The token increases
 with each new leader. A resource that only the leader may modify should reject a token lower than
 the highest it has seen; "kvorum elector guard" does this for scripts.
@@ -100,7 +103,7 @@ unlocked.`,
 		Example: `  kvorum elector guard /var/lib/reports.token "$KVORUM_ELECTOR_TOKEN"
   kvorum elector guard /var/lib/reports.token "$KVORUM_ELECTOR_TOKEN" -- ./write-report`,
 		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) < 2 {
+			if len(args) < 2 || args[0] == "" {
 				return usage.Errorf("guard requires FILE and TOKEN, got %q", args)
 			}
 			return nil

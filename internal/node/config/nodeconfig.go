@@ -109,6 +109,7 @@ func (s *builder) build() (*node.Config, error) {
 		return nil, err
 	}
 	s.addServers()
+	s.addOpenClusters()
 	if err := cmp.Or(s.addFairness(), s.addAudit()); err != nil {
 		return nil, err
 	}

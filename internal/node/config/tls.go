@@ -24,7 +24,6 @@ func (s *builder) addTLS() {
 		t.ValidYears = f.Int("self-signed-cert-validity")
 	}
 	s.PeerTLS.Options.CheckAddress = !f.Bool("peer-skip-client-san-verification")
-	s.addOpenClusters()
 }
 
 // tlsPort has the settings of the client URLs or of the peer URLs.
