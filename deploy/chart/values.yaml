@@ -112,7 +112,8 @@ tls:
   peers: auto
   # A secret with a certificate from a separate CA for the peer port, so that the clients' CA cannot
   # issue a member's identity. By default, the peer port uses the members' certificate or, without
-  # one, a certificate that Helm generates. "helm template" and Argo CD cannot generate it.
+  # one, a certificate that Helm generates. "helm template" and Argo CD cannot generate it. To
+  # replace it, set replicas to 0, delete the secret NAME-generated-peer, and set replicas again.
   peerSecret: ""
   # A secret with a client certificate (tls.crt, tls.key and ca.crt) for the load job. If
   # clientCertAuth is set and this is empty, the job uses the members' certificate.

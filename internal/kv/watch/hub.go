@@ -43,8 +43,8 @@ type Options struct {
 	StreamWatchers int
 	// RevisionBytes limits the events of one revision that a watcher receives, including previous
 	// values. A watcher that exceeds it is canceled with ErrRevisionTooLarge. Only one stream at a
-	// time reads a large revision from the store, so the limit holds for any number of watchers. The
-	// default is no limit.
+	// time reads a large revision from the store, so the limit holds for any number of watchers.
+	// The default is no limit.
 	RevisionBytes int
 	// HistoryReads limits the streams that read events from the store or encode a large response,
 	// at the same time; see slot. The default is no limit.

@@ -794,8 +794,9 @@ var table = []Flag{
 	{
 		Name: "autopilot-marker", Group: Own,
 		NoEtcdVariable: true,
-		Help: "File outside the data volume that a member with --autopilot creates once it has " +
-			"data; while it exists, the member never bootstraps a new cluster",
+		Help: "File outside the data volume that a member creates once it has data; while it " +
+			"exists, the member never bootstraps a new cluster. The environment variable " +
+			"applies only with --autopilot",
 		Embeddable: true,
 		field:      func(c *node.Config) any { return &c.Marker },
 	},
