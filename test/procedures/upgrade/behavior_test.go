@@ -28,7 +28,10 @@ const lastRelease = "0.7.0"
 // TestBehavior compares the current source with the last release.
 func TestBehavior(t *testing.T) {
 	t.Parallel()
-	compare(t, changelog.Newest, harness.Release(t, lastRelease), harness.Program(t, "kvorum"), nil)
+	compare(t, changelog.Newest, harness.Release(t, lastRelease), harness.Program(t, "kvorum"),
+		[]change{
+			{`snapshot save db$`, `^exit 0$`, "`snapshot save` without a quorum or with logical"},
+		})
 }
 
 // TestBehaviorOfRelease040 shows that the comparison finds real differences.
