@@ -105,7 +105,10 @@ func (e joiner) withInitialSnapshot(
 		job := restore.Job{
 			Plan: restore.NewPlan(), Revisions: restore.Revisions{Start: start.revision},
 			Source: &etcdmigrate.SnapshotFile{FS: member.FS, Path: path},
-			Review: func(l *restore.Loaded) error { return checkPlainRestore(ctx, member, l) },
+			Review: func(l *restore.Loaded) error {
+				return cmp.Or(checkPlainRestore(ctx, member, l),
+					e.checkSnapshotRevocations(l.Outside.Revocations))
+			},
 		}
 		job.CompareWithKept(member.FS, member.DataDir)
 		opts := member.RestoreOptions()

@@ -57,7 +57,8 @@ func Reopen(ctx context.Context, cfg Config, last startup.Failure) (_ *Node, err
 	cfg = cfg.withDefaults()
 	clientTLS, peerTLS, err := cfg.loadTLS(time.Now())
 	if err == nil {
-		err = datadir.CheckNotHost(cfg.Server.FS, cfg.Server.DataDir)
+		err = cmp.Or(datadir.CheckNotHost(cfg.Server.FS, cfg.Server.DataDir),
+			cfg.checkRestoredRevocations())
 	}
 	if err != nil {
 		closeListeners(cfg.ClientListeners, cfg.PeerListeners)

@@ -37,10 +37,15 @@ func writeRevocations(fs vfs.FS, dir string, lists [][]byte) error {
 	return nil
 }
 
+// RevocationsPath returns the PEM file from which Revocations reads.
+func RevocationsPath(fs vfs.FS, dataDir string) string {
+	return fs.PathJoin(datadir.StatePath(fs, dataDir), revocationsFile)
+}
+
 // Revocations returns the unverified lists, in DER, of the backup from which a data directory was
 // restored. It returns none for any other directory.
 func Revocations(fs vfs.FS, dataDir string) (lists [][]byte, _ error) {
-	f, err := fs.Open(fs.PathJoin(datadir.StatePath(fs, dataDir), revocationsFile))
+	f, err := fs.Open(RevocationsPath(fs, dataDir))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}

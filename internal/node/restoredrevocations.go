@@ -1,0 +1,50 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/usage"
+)
+
+// checkRestoredRevocations returns an error if the first start after a restore would admit
+// certificates that the backup revokes. Applying the lists on this member alone would not do: only
+// --shared-crl-file passes them on to the members that join, and to later backups.
+func (c *Config) checkRestoredRevocations() error {
+	fs, dir := c.Server.FS, c.Server.DataDir
+	id, err := datadir.ReadIdentity(fs, dir)
+	if c.SharedCRLFile != "" || err != nil { // server.Open reports an unusable directory
+		return nil
+	}
+	// The first start sets the disk ID. An upgrade must not stop a member that is in service.
+	if id.Disk != "" {
+		return nil
+	}
+	lists, err := restore.Revocations(fs, dir)
+	if err != nil {
+		return fmt.Errorf("failed to read the revocation lists of the restored backup: %w", err)
+	}
+	if !c.ignoresRevocations(lists) {
+		return nil
+	}
+	return usage.Errorf("the restored backup revokes certificates that this member would admit: "+
+		"copy %s out of the data directory, and set --shared-crl-file to the copy on all members; "+
+		"to admit the certificates, delete the file", restore.RevocationsPath(fs, dir))
+}
+
+// checkSnapshotRevocations is like checkRestoredRevocations, for --initial-snapshot.
+func (c *Config) checkSnapshotRevocations(lists [][]byte) error {
+	if !c.ignoresRevocations(lists) {
+		return nil
+	}
+	return errors.New("the snapshot revokes certificates that this member would admit: set " +
+		`--shared-crl-file, or restore it with "kvorum snapshot restore"`)
+}
+
+// ignoresRevocations reports whether a port would admit a certificate that a backup's lists revoke.
+func (c *Config) ignoresRevocations(lists [][]byte) bool {
+	ignores := func(t TLS) bool { return !t.readsPipe() && t.Options.Ignores(lists) }
+	return len(lists) > 0 && c.SharedCRLFile == "" && (ignores(c.ClientTLS) || ignores(c.PeerTLS))
+}
