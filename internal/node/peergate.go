@@ -5,10 +5,12 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"net"
 	"net/http"
+	"net/url"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -93,7 +95,10 @@ func newPeerGate(c *Config, clients, peers *certificates, machine *logical.Machi
 // addConfigured adds the members with which the member bootstraps or joins its cluster.
 func (g *peerGate) addConfigured(c *server.Config) {
 	for name, urls := range c.InitialCluster {
-		g.add(name, urls)
+		// An http URL may be the default, whose host is in the certificates of many clients.
+		if secureHosts(urls) != nil {
+			g.add(name, urls)
+		}
 	}
 	if c.Join != nil {
 		for _, m := range c.Join.Members {
@@ -125,7 +130,8 @@ func (g *peerGate) known() (urls, names []string) {
 // isMember reports whether a certificate belongs to a known member.
 func (g *peerGate) isMember(leaf *x509.Certificate) bool {
 	urls, names := g.known()
-	hosts := secureHosts(urls)
+	// While a cluster switches to TLS, members that still have http URLs dial with certificates.
+	hosts := hostsOf(urls)
 	if tlsconfig.NamesAny(leaf, hosts) {
 		return true
 	}
@@ -137,6 +143,37 @@ func (g *peerGate) isMember(leaf *x509.Certificate) bool {
 	}
 	ownName, names := own[0].Subject.CommonName, append(names, hosts...)
 	return name == ownName || (slices.Contains(names, ownName) && slices.Contains(names, name))
+}
+
+// hostsOf returns the hosts of the URLs, with or without TLS.
+func hostsOf(urls []string) (hosts []string) {
+	for _, text := range urls {
+		u, err := url.Parse(text)
+		if err == nil && u.Hostname() != "" {
+			hosts = append(hosts, u.Hostname())
+		}
+	}
+	return hosts
+}
+
+// PeerCertificateNote describes why the peerGate of another member may reject this member's
+// certificate, or returns "". The other members' certificates decide whether it does.
+func (c Config) PeerCertificateNote() string {
+	o, name := c.PeerTLS.Options, c.Server.Name
+	file := cmp.Or(o.ClientCertFile, o.CertFile)
+	if !c.HasPeers || c.PeerTLS.readsPipe() || c.ClientTLS.readsPipe() ||
+		!o.TrustsClientsOf(c.ClientTLS.Options) {
+		return ""
+	}
+	own, hosts := tlsconfig.CertificatesIn(file), hostsOf(c.Server.InitialCluster[name])
+	if len(own) == 0 || len(hosts) == 0 || tlsconfig.NamesAny(own[0], hosts) {
+		return ""
+	}
+	return fmt.Sprintf("the peer port trusts the CA of the clients, and %s names no host of this "+
+		"member's peer URLs; once clients have restricted access, the peers reject it unless the "+
+		"members' certificates all have one common name, or each its member name or host: set "+
+		"--peer-cert-allowed-cn on all members (this certificate has %q)", file,
+		own[0].Subject.CommonName)
 }
 
 // isNeeded reports whether a client may have less access than a peer. It is cheap.
@@ -189,8 +226,8 @@ func (g *peerGate) queryPeers(ctx context.Context) {
 	queries.Wait()
 }
 
-func (g *peerGate) queryPeer(ctx context.Context, url string) {
-	found, err := g.client.Probe(ctx, bootstrap.Address{URL: url})
+func (g *peerGate) queryPeer(ctx context.Context, peerURL string) {
+	found, err := g.client.Probe(ctx, bootstrap.Address{URL: peerURL})
 	if err != nil || found.Cluster == nil { // the next rejection repeats the query
 		return
 	}

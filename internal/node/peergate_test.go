@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/logical"
+	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
@@ -206,5 +208,45 @@ func TestPeerPortLearnsOfMembersThatItHasMissed(t *testing.T) {
 	gate.add("old", []string{"https://" + peer.Listener.Addr().String()})
 	if s.connect(s.ca.Issue("new", "new", "localhost"), s.peers[0], "") == nil {
 		t.Error("a member that another member lists is rejected")
+	}
+}
+
+func TestPeerPortAdmitsMembersThatHaveYetToSwitchToTLS(t *testing.T) {
+	t.Parallel()
+	s := startSecureCluster(t, 1, func(*secureCluster, *Config) {})
+	s.enableAuth()
+	caller := s.ca.Issue("old", "old", "localhost")
+	s.nodes[0].servers.listeners.peerGate.addConfigured(&server.Config{
+		InitialCluster: map[string][]string{"m0": {"http://localhost:2380"}},
+	})
+	if s.connect(caller, s.peers[0], "") != nil {
+		t.Error("the default peer URL admits a client")
+	}
+	must(s.nodes[0].member.Cluster.MemberAdd(auth.Internal(t.Context()), &pb.MemberAddRequest{
+		PeerURLs: []string{"http://localhost:1"}, IsLearner: true,
+	}))
+	if s.connect(caller, s.peers[0], "") == nil {
+		t.Error("a member with an http URL is rejected")
+	}
+}
+
+func TestPeerCertificateNote(t *testing.T) {
+	t.Parallel()
+	s := &secureCluster{ca: certtest.NewAuthority(t, t.TempDir(), "ca")}
+	c := Config{HasPeers: true}
+	c.Server.Name = "a"
+	c.Server.InitialCluster = map[string][]string{"a": {"https://a.test:2380"}}
+	c.ClientTLS.Options = s.options(s.ca.Issue("a", "a", "a.test"))
+	c.PeerTLS.Options = c.ClientTLS.Options
+	if note := c.PeerCertificateNote(); note != "" {
+		t.Errorf("for a certificate with the host: %s", note)
+	}
+	c.PeerTLS.Options.ClientCertFile = s.ca.Issue("dialer", "dialer-1").Cert
+	if note := c.PeerCertificateNote(); !strings.Contains(note, `"dialer-1"`) {
+		t.Errorf("for a certificate without a host: %q", note)
+	}
+	c.PeerTLS.Options.AllowedCNs = []string{"dialer-1"}
+	if note := c.PeerCertificateNote(); note != "" {
+		t.Errorf("with allowed names: %s", note)
 	}
 }

@@ -37,7 +37,7 @@ func (c Config) Preflight(ctx context.Context) (notes []string, err error) {
 		return nil, err
 	}
 	if err := cmp.Or(datadir.CheckNotHost(c.Server.FS, c.Server.DataDir),
-		c.checkMarker()); err != nil {
+		c.checkMarker(), c.checkRestoredRevocations()); err != nil {
 		return nil, err
 	}
 	id, err := c.Server.CheckOpen()
@@ -59,6 +59,9 @@ func (c Config) Preflight(ctx context.Context) (notes []string, err error) {
 	}
 	if c.Server.ForceNewCluster {
 		notes = append(notes, "--force-new-cluster is set, which removes all other members")
+	}
+	if note := c.PeerCertificateNote(); note != "" {
+		notes = append(notes, note)
 	}
 	var hosts []string
 	for _, u := range c.advertisedURLs() {

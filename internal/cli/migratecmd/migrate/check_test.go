@@ -9,6 +9,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/kvorum/kvorum/internal/testutil/certtest"
 )
 
 func match(t *testing.T, got, pattern string) {
@@ -171,4 +173,33 @@ func FuzzSources(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestTLSFiles(t *testing.T) {
+	ca := certtest.NewAuthority(t, t.TempDir(), "ca")
+	own, dialer := ca.Issue("a", "a", "a.test"), ca.Issue("dialer", "dialer")
+	damaged := ca.Revoke("crl", true)
+	intact, err := os.ReadFile(damaged)
+	if err != nil {
+		t.Fatal(err)
+	}
+	write(t, damaged, string(intact)+string(intact[:len(intact)/2]))
+	common := "--name=a --initial-cluster=a=https://a.test:2,b=https://b.test:2 " +
+		"--initial-advertise-peer-urls=https://a.test:2 --listen-peer-urls=https://0.0.0.0:2 " +
+		"--advertise-client-urls=https://a.test:1 --listen-client-urls=https://0.0.0.0:1 "
+	for _, port := range []string{"--", "--peer-"} {
+		common += fmt.Sprintf("%scert-file=%s %[1]skey-file=%[3]s %[1]strusted-ca-file=%[4]s ",
+			port, own.Cert, own.Key, ca.File)
+	}
+	dialsWithoutHost := "--peer-client-cert-file=" + dialer.Cert + " --peer-client-key-file=" +
+		dialer.Key
+	for args, want := range map[string]string{
+		"":                             `flags +ok.*\n$`,
+		"--client-crl-file=" + damaged: `flags +failed .*is damaged`,
+		dialsWithoutHost:               `flags +warning .*names no host`,
+	} {
+		var f Findings
+		checkFlags(&f, &Source{Arguments: strings.Fields(common + args)})
+		match(t, text(f), want)
+	}
 }

@@ -87,6 +87,9 @@ func checkFlags(f *Findings, source *Source) (*config.Config, *node.Config) {
 		err := cmp.Or(member.CheckSettings(), daemon.CheckLogs(flags, member))
 		checkFiles(f, source, flags.Explain(err))
 	}
+	if note := member.PeerCertificateNote(); note != "" {
+		f.Add(check, Warning, "%s", note)
+	}
 	for _, n := range flags.Notices {
 		if n.Warn {
 			f.Add(check, Warning, "%s", n.Text())
