@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/migration/etcddir"
@@ -38,11 +39,10 @@ func readAuth(fs vfs.FS, dir string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	enabled, applied, err := store.ReadAuthEnabled(
-		store.Options{FS: fs, Dir: datadir.StatePath(fs, dir)})
+	stored, applied, err := store.ReadAuth(store.Options{FS: fs, Dir: datadir.StatePath(fs, dir)})
 	if id.Etcd.Following { // there is no Raft log yet, and either database may be the newer one
 		inEtcd, etcdErr := etcddir.HasAuth(fs, dir)
-		if enabled || inEtcd {
+		if inEtcd || (err == nil && stored.Enabled()) {
 			return true, nil
 		}
 		return false, errors.Join(err, etcdErr)
@@ -51,23 +51,25 @@ func readAuth(fs vfs.FS, dir string) (bool, error) {
 		return false, err
 	}
 	// The database lags behind the Raft log while the member is running, and after a crash.
-	err = raftlog.Inspect(fs, id.LogPath(fs, dir), func(r raftlog.Record) (err error) {
-		if r.Type == "entry" && !r.Config && len(r.Data) > 0 && group.Index(r.Index) > applied {
-			enabled, err = authAfter(r.Data, enabled)
+	w := stored.Begin()
+	err = raftlog.Inspect(fs, id.LogPath(fs, dir), func(r raftlog.Record) error {
+		if r.Type != "entry" || r.Config || len(r.Data) == 0 || group.Index(r.Index) <= applied {
+			return nil
 		}
-		return err
+		return replayAuth(w, r.Data)
 	})
 	if errors.Is(err, raftlog.ErrNotExist) { // a restored member has yet to start
-		return enabled, nil
+		err = nil
 	}
-	return enabled, err
+	return w.State().Enabled(), err
 }
 
-// authAfter returns whether authentication is enabled once the requests of an entry have succeeded.
-func authAfter(entry []byte, enabled bool) (bool, error) {
+// replayAuth executes the changes of users and roles in an entry. The log also has the requests
+// that the state machine has rejected.
+func replayAuth(w *auth.Writer, entry []byte) error {
 	batch, err := group.DecodeBatch(entry)
 	if err != nil {
-		return false, err
+		return err
 	}
 	for _, c := range batch.Commands {
 		var req pb.InternalRaftRequest
@@ -75,7 +77,9 @@ func authAfter(entry []byte, enabled bool) (bool, error) {
 		if err != nil || proto.Unmarshal(plain, &req) != nil {
 			continue // the state machine rejects it too
 		}
-		enabled = (enabled || req.AuthEnable != nil) && req.AuthDisable == nil
+		if w.State().RequireAdmin(auth.Identity{User: req.GetHeader().GetUsername()}) == nil {
+			_, _, _ = w.Do(&req, 0) // a request that fails changes nothing
+		}
 	}
-	return enabled, nil
+	return nil
 }

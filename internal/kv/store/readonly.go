@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -64,19 +65,19 @@ func ReadMembers(opts Options) ([]Member, error) {
 	return members, db.Close()
 }
 
-// ReadAuthEnabled reports whether authentication is enabled in the files of a database, and the
-// index of the last entry that they reflect. It changes no file.
-func ReadAuthEnabled(opts Options) (enabled bool, applied group.Index, err error) {
+// ReadAuth returns the users and roles in the files of a database, and the index of the last entry
+// that they reflect. It changes no file.
+func ReadAuth(opts Options) (_ *auth.State, applied group.Index, err error) {
 	db, err := opts.withDefaults().openReadOnly()
 	if err != nil {
-		return false, 0, err
+		return nil, 0, err
 	}
 	g := &generation{db: db}
 	pos, err := g.loadMetadata()
 	if err != nil {
-		return false, 0, errors.Join(err, db.Close())
+		return nil, 0, errors.Join(err, db.Close())
 	}
-	return g.auth.current.Load().Table().Enabled, pos.Index, db.Close()
+	return g.auth.current.Load(), pos.Index, db.Close()
 }
 
 // asReadOnly returns options with which no file can change, even by mistake.
