@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -32,6 +33,13 @@ func (j *Job) keepAccess(l *Loaded, evidence []laterAuth) error {
 			j.Plan.Warn("the restore undoes %s: repeat it if that access must stay revoked", change)
 		}
 		return nil
+	}
+	// A backup without users passes: most such clusters have never had authentication.
+	if l.outsideErr != nil && len(restored.Users) > 0 {
+		return fmt.Errorf("failed to read the latest users and roles (%s), so revoked access "+
+			"could work again. Make the archive's latest state readable. If it is lost, pass "+
+			"--revive-revoked-access, and check the users and roles before you admit clients",
+			textutil.OneLine(l.outsideErr.Error()))
 	}
 	if j.HasPeers {
 		if changes := reopenedAccess(shared.Table, latest.Table); len(changes) > 0 {

@@ -5,7 +5,9 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -105,6 +107,34 @@ func TestLateMemberFindsTheSameEvidence(t *testing.T) {
 		a, b := first.Plan.Stores[0].NextRevision, late.Plan.Stores[0].NextRevision
 		if a != b || first.Hash != late.Hash {
 			t.Errorf("revisions %d and %d, hashes %x and %x", a, b, first.Hash, late.Hash)
+		}
+	})
+}
+
+func TestRestoreStopsIfTheLatestAccessIsUnreadable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, from := bootstrap(t), newArchive(t)
+		m.write(&pb.AuthUserAddRequest{Name: "revoked"})
+		m.record(from, "old", twoPuts)
+		intact := make(map[string]bool)
+		must(t, from.List(t.Context(), "", "", func(o archive.Object) error {
+			intact[o.Name] = true
+			return nil
+		}))
+		m.record(from, "old", []proto.Message{&pb.AuthUserDeleteRequest{Name: "revoked"}})
+		must(t, from.List(t.Context(), "", "", func(o archive.Object) error {
+			if intact[o.Name] || !strings.Contains(o.Name, "log") {
+				return nil
+			}
+			return from.Put(t.Context(), o.Name, make([]byte, o.SizeBytes))
+		}))
+		for _, revives := range []bool{false, true} {
+			source := &Archive{Store: from, Point: archive.Point{Label: 2}}
+			j := &Job{Plan: NewPlan(), Source: source, ReviveAccess: revives}
+			err := j.DryRun(t.Context(), options(vfs.NewMem(), "new"))
+			if (err == nil) != revives || (err != nil && !strings.Contains(err.Error(), "--revive")) {
+				t.Errorf("revives: %t: got %v", revives, err)
+			}
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -125,20 +126,25 @@ func (a *Archive) Load(ctx context.Context, opts store.Options) (*Loaded, error)
 	s := a.locate(c)
 	l := &Loaded{Extent: s.Extent, Warnings: s.warnings}
 	if a.Latest, a.End = s.latest, s.end.Time; !s.latest {
-		if l.Outside, err = a.settingsAt(ctx, opts, s.end); err != nil {
-			l.Warnings = append(l.Warnings, unknownChanges(err))
-		}
+		l.Outside, l.outsideErr = a.settingsAt(ctx, opts, s.end)
 	}
 	unencrypted := archive.UnencryptedReads(a.Store)
 	l.Store, err = a.replay(ctx, opts, s.point)
 	if want := int64(a.Point.Label); want != 0 && s.point != a.Point {
-		if err == nil && l.Store.Revision() != want { // the last entries have no mark
-			err = errors.Join(errors.New("it has a later revision"), l.Store.Close())
+		isLater := err == nil && l.Store.Revision() != want // the last entries have no mark
+		if isLater && s.latest {
+			l.Outside = settingsOf(l.Store, a.cluster())
 		}
-		if err != nil {
-			a.Latest, l.Warnings = false, append(l.Warnings, unknownChanges(err))
+		if isLater {
+			err = l.Store.Close()
+		}
+		if isLater || err != nil {
+			a.Latest, l.outsideErr = false, cmp.Or(l.outsideErr, err)
 			l.Store, err = a.replay(ctx, opts, a.Point)
 		}
+	}
+	if l.outsideErr != nil {
+		l.Warnings = append(l.Warnings, unknownChanges(l.outsideErr))
 	}
 	noState := errors.Is(err, archive.ErrNoSuchState) || errors.Is(err, errNoRevision)
 	if noState && a.Point != (archive.Point{}) { // without the latest state, the archive is broken

@@ -70,6 +70,8 @@ type Loaded struct {
 	Reopens bool
 	// Reached is set by the job to the highest revision that any source or evidence has reached.
 	Reached int64
+	// outsideErr is set if the source has a later state, whose settings are unreadable.
+	outsideErr error
 }
 
 // SafeBump returns a Revisions.Bump that exceeds l.Reached, or 0 if there is none.
