@@ -2,6 +2,7 @@ package keycmd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -78,8 +79,8 @@ func (f *prefixFlag) read(cmd *cobra.Command) ([]byte, error) {
 
 func newQuotaSetCommand() *cobra.Command {
 	return new(quotaChange).command("set", "Create or replace the quota of a prefix",
-		`Create the quota of a prefix, or replace both of its limits: a limit that you omit is removed.
-To change one limit, use "kvorum quota update". This requires the root role.
+		`Create the quota of a prefix, or replace both of its limits. To remove an existing limit, set it to
+0. To change only one limit, use "kvorum quota update". This requires the root role.
 
 The size of a prefix is the total length of its keys and their current values. Old revisions do
 not count. A limit may be below the current usage; no keys are deleted, but the prefix cannot grow.`,
@@ -159,33 +160,29 @@ func (c *quotaChange) run(
 	if c.keeps("max-bytes") {
 		c.req.MaxBytes = old.MaxBytes
 	}
-	if err := c.checkLimits(); err != nil {
+	if err := cmp.Or(c.checkLimits(), c.checkOmitted(old)); err != nil {
 		return nil, err
 	}
 	resp, err := conn.QuotaSet(ctx, &c.req)
 	if err != nil {
 		return nil, fmt.Errorf("quota %s: %w", c.cmd.Name(), err)
 	}
-	for _, warning := range quotaWarnings(old, resp.Quota) {
-		fmt.Fprintf(c.cmd.ErrOrStderr(), "kvorum: warning: %s\n", warning)
+	if prefix, ok := bytes.CutSuffix(c.req.Prefix, []byte("*")); ok && resp.Quota.Keys == 0 {
+		fmt.Fprintf(c.cmd.ErrOrStderr(), "kvorum: warning: * is not a wildcard, so this quota "+
+			"covers no key; did you mean --prefix %q?\n", prefix)
 	}
 	return &cmdutil.Result{Object: quotaJSON(resp.Quota), Table: quotaTable(resp.Quota)}, nil
 }
 
-// quotaWarnings describes the effects of setting a quota that are often unintended.
-func quotaWarnings(old, q *keyspb.Quota) (warnings []string) {
-	if prefix, ok := bytes.CutSuffix(q.Prefix, []byte("*")); ok && q.Keys == 0 {
-		warnings = append(warnings, fmt.Sprintf("* is not a wildcard, so this quota covers no "+
-			"key; did you mean --prefix %q?", prefix))
+// checkOmitted returns an error if quota set would remove a limit that its flags do not mention.
+func (c *quotaChange) checkOmitted(old *keyspb.Quota) error {
+	for flag, limit := range map[string]int64{"max-keys": old.MaxKeys, "max-bytes": old.MaxBytes} {
+		if limit > 0 && !c.update && !c.cmd.Flags().Changed(flag) {
+			return usage.Errorf("the quota has the limit --%s %d, which this command omits: to "+
+				"keep it, use \"kvorum quota update\"; to remove it, add --%[1]s 0", flag, limit)
+		}
 	}
-	const removed = `removed the limit --%s %d; to restore it, pass it to "kvorum quota update"`
-	switch {
-	case old.MaxKeys > 0 && q.MaxKeys == 0:
-		warnings = append(warnings, fmt.Sprintf(removed, "max-keys", old.MaxKeys))
-	case old.MaxBytes > 0 && q.MaxBytes == 0:
-		warnings = append(warnings, fmt.Sprintf(removed, "max-bytes", old.MaxBytes))
-	}
-	return warnings
+	return nil
 }
 
 func newQuotaDeleteCommand() *cobra.Command {

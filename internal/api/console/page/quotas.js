@@ -244,8 +244,11 @@ async function set(quota) {
       const { max_keys: keys, max_bytes: size } = limitsOf(values),
         prefix = prefixFlag(prefixOf(values));
       if (!prefix || problemOf(values)) return '';
-      const limits = `${keys ? ` --max-keys ${keys}` : ''}${size ? ` --max-bytes ${exactSize(size)}` : ''}`;
-      return withClusterFlags(`kvorum quota set${prefix}${limits}`);
+      // The command removes an existing limit only if its flag is 0.
+      const old = quotas.all?.find((q) => q.prefix === prefixOf(values)),
+        keysFlag = keys || old?.max_keys ? ` --max-keys ${keys || 0}` : '',
+        sizeFlag = size || old?.max_bytes ? ` --max-bytes ${size ? exactSize(size) : 0}` : '';
+      return withClusterFlags(`kvorum quota set${prefix}${keysFlag}${sizeFlag}`);
     },
     run: async (values) => {
       await administer('quota-set', { prefix: btoa(prefixOf(values)), ...limitsOf(values) });
