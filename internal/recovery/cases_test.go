@@ -332,10 +332,10 @@ func TestDecisionOnAnOldCopy(t *testing.T) {
 		"archive 9, alarm 20 old":                  excludedCopy,
 		"archive 9, removed 20 old":                excludedCopy,
 
-		"stopped 9 left committed, stopped 20 left old":        eligibleCopy,
+		"stopped 9 left committed, stopped 20 left old":                  eligibleCopy,
 		"stopped 5 left committed, stopped 20 left forked committed old": eligibleCopy,
 		"stopped 9 left committed, stopped 20 left forked committed old": divergentCopy,
-		"stopped 9 noids committed, stopped 20 noids old":      divergentCopy,
+		"stopped 9 noids committed, stopped 20 noids old":                divergentCopy,
 	} {
 		s := surveyOf(survey)
 		old := s.Sources[1]

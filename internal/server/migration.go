@@ -64,7 +64,7 @@ func (s *Server) followEtcd() error {
 		QuotaBytes:      cmp.Or(s.cfg.Tuning.QuotaBytes, space.DefaultQuotaBytes),
 	}
 	cfg.Client.WrapTLS = s.cfg.TrackPeerTLS // Raft messages arrive on the dialed streams
-	if cfg.PeerURLs == nil { // a joining member has no member table yet
+	if cfg.PeerURLs == nil {                // a joining member has no member table yet
 		cfg.PeerURLs = s.cfg.InitialCluster[s.cfg.Name]
 	}
 	if s.cfg.Join != nil {

@@ -75,7 +75,7 @@ var checklist = []row{
 	{
 		code: OpenAllowed, severity: Error, scope: ScopeMember,
 		message: "{member} allows logical clusters without access control",
-		remedy:  "remove --forbid-open-clusters=false, and let Prometheus scrape " +
+		remedy: "remove --forbid-open-clusters=false, and let Prometheus scrape " +
 			"--listen-metrics-urls",
 	},
 	{
