@@ -53,10 +53,14 @@ func (f *Flag) fileDuration(text string) (string, error) {
 	return d.String(), nil
 }
 
+// minQuotaBytes catches a quota that was meant in MiB or GiB. It is below the size of an empty
+// database, because etcd's TestAuthAlarm sets this quota to raise the NOSPACE alarm.
+const minQuotaBytes = 5 << 10
+
 // checkLimits validates the durations, sizes and counts that no other step of the builder does.
 func (c *Config) checkLimits() error {
 	switch quota, request := c.Number("quota-backend-bytes"), c.Number("max-request-bytes"); {
-	case quota > 0 && quota <= store.BaseBytes:
+	case quota > 0 && quota < minQuotaBytes:
 		return usage.Errorf("--quota-backend-bytes %d is exceeded even by an empty database: "+
 			"specify bytes, such as 8589934592 for 8 GiB", quota)
 	case request > 0 && request < minRequestBytes:

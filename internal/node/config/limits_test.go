@@ -24,6 +24,7 @@ func TestSettingsThatCannotWork(t *testing.T) {
 
 		{file: "grpc-keepalive-interval: 0\nwatch-progress-notify-interval: 5000000000"},
 		{file: "warning-apply-duration: 50000000\nbackend-batch-interval: 100"},
+		{args: "--quota-backend-bytes=5120"},
 		{args: "--warning-unary-request-duration=1us --quota-backend-bytes=-1"},
 		{args: revisions + "10000"},
 		{args: revisions + "0s"},
