@@ -30,8 +30,8 @@ type disks struct {
 // signs returns the members' disk IDs, this member's first. It adds the ID of the installation,
 // which outlasts all disks, but is missing from the archives of releases up to 0.4.0.
 func (d *disks) signs() []string {
-	out, members := []string{d.own}, d.members()
-	for _, m := range members {
+	out := []string{d.own}
+	for _, m := range d.members() {
 		if m.Disk != "" && m.Disk != d.own {
 			out = append(out, m.Disk)
 		}
@@ -39,27 +39,10 @@ func (d *disks) signs() []string {
 	if joined := d.joined.Load(); joined != nil && len(out) == 1 {
 		out = append(out, *joined)
 	}
-	if h := d.history(); h != nil && h.Installation() != 0 && !hasLateVoter(members, len(out)) {
+	if h := d.history(); h != nil && h.Installation() != 0 {
 		out = append(out, fmt.Sprintf("%s%x", restore.InstallationSign, h.Installation()))
 	}
 	return out
-}
-
-// hasLateVoter reports whether a voter has yet to start, given the number of known disks. A restore
-// of 0.4.0 detects that by counting all signs, so the ID of the installation must then be left out.
-//
-// Until a majority of the disks is known, the voters that have elected the first leader are still
-// publishing theirs. The ID is needed then, because that leader's disk may be the only other sign,
-// and the leader can be replaced before it writes to the archive again.
-func hasLateVoter(members []store.Member, disks int) bool {
-	voters, unpublished := 0, false
-	for _, m := range members {
-		if !m.IsLearner {
-			voters++
-			unpublished = unpublished || m.Disk == ""
-		}
-	}
-	return unpublished && disks > voters/2
 }
 
 func (d *disks) setJoined(disk string) {

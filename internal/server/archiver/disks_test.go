@@ -53,9 +53,9 @@ func TestSignsOfANewCluster(t *testing.T) {
 		"a,,":     "a installation-7",
 		"a,b,,,":  "a b installation-7",
 		"a,b,c":   "a b c installation-7",
-		",b,":     "a b", // the third member may be late, and be restored by release 0.4.0
-		"a,b,":    "a b",
-		"a,b,c,,": "a b c",
+		",b,":     "a b installation-7",
+		"a,b,":    "a b installation-7",
+		"a,b,c,,": "a b c installation-7",
 	} {
 		var members []store.Member
 		for disk := range strings.SplitSeq(published, ",") {
