@@ -60,9 +60,7 @@ func (s *encryptedStore) PublicKeys() (keys []string) {
 }
 
 // withEncryption wraps a store with the keys in a file from age-keygen. All keys are used for
-// reading, and new objects are encrypted for all that are not retired. If some of
-// those are post-quantum, new objects are encrypted only for them: age refuses a mix, which would
-// be as weak as a classic key.
+// reading, and new objects are encrypted for all that are not retired.
 func withEncryption(store archive.Store, keyFile string) (archive.Store, error) {
 	text, err := bounded.ReadCredentials(keyFile)
 	if err != nil {
@@ -82,25 +80,26 @@ func withEncryption(store archive.Store, keyFile string) (archive.Store, error) 
 		return nil, fmt.Errorf("key file %s: every key follows the line %q: add a key from "+
 			"age-keygen for new objects", keyFile, keyfile.DecryptsOnly)
 	}
-	var postQuantum []age.Identity
-	var postQuantumRecipients []age.Recipient
+	s.current = active
 	for _, identity := range active {
 		switch i := identity.(type) {
 		case *age.X25519Identity:
-			s.current, s.recipients = append(s.current, i), append(s.recipients, i.Recipient())
+			s.recipients = append(s.recipients, anyMix{i.Recipient()})
 		case *age.HybridIdentity:
-			postQuantum = append(postQuantum, i)
-			postQuantumRecipients = append(postQuantumRecipients, i.Recipient())
+			s.recipients = append(s.recipients, anyMix{i.Recipient()})
 		default:
 			return nil, fmt.Errorf("key file %s has a key of the unsupported type %T: use a key "+
 				"from age-keygen", keyFile, i)
 		}
 	}
-	if len(postQuantum) > 0 {
-		s.current, s.recipients = postQuantum, postQuantumRecipients
-	}
 	return s, nil
 }
+
+// anyMix hides the labels of a recipient, with which age refuses to encrypt for both classic and
+// post-quantum keys. Such a mix is only as strong as a classic key, but every key must restore.
+type anyMix struct{ age.Recipient }
+
+func (r anyMix) String() string { return fmt.Sprint(r.Recipient) }
 
 // Current reports whether an object is encrypted for all the keys that a new object would be.
 // It is false for an object from before encryption was turned on or a key was added.

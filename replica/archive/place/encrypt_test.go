@@ -120,16 +120,16 @@ func TestKeyRotation(t *testing.T) {
 			t.Errorf("%s is unencrypted, but was written after encryption began: %v", name, err)
 		}
 	}
-	for current, s := range map[rune]archive.Store{'2': open(first, second), '3': all} {
+	for current, s := range map[string]archive.Store{"23": open(first, second), "3": all} {
 		for _, run := range "0123" {
 			got, err := s.(*encryptedStore).Current(t.Context(), fmt.Sprintf("run-%c/end", run))
-			if err != nil || got != (run == current) {
-				t.Errorf("keys of run %c: run %c is current: %v, %v", current, run, got, err)
+			if err != nil || got != strings.ContainsRune(current, run) {
+				t.Errorf("keys of runs %s: run %c is current: %v, %v", current, run, got, err)
 			}
 		}
 	}
 	for readable, s := range map[string]archive.Store{
-		"0123": all, "012": open(first), "02": open(second), "03": open(postQuantum),
+		"0123": open(first), "023": open(second), "03": open(postQuantum),
 	} {
 		for _, run := range "0123" {
 			want := archive.ErrKey

@@ -57,7 +57,7 @@ func (d *directory) loadArchiveKeys() ([]byte, error) {
 	if err != nil || !d.request.RotateArchiveKey {
 		return []byte(f.Text), err
 	}
-	key, err := age.GenerateX25519Identity()
+	key, err := age.GenerateHybridIdentity()
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +66,7 @@ func (d *directory) loadArchiveKeys() ([]byte, error) {
 }
 
 func newArchiveKey() ([]byte, error) {
-	key, err := age.GenerateX25519Identity()
+	key, err := age.GenerateHybridIdentity()
 	return fmt.Appendf(nil, "%s\n%s\n", keyfile.EncryptedOnly, key), err
 }
 

@@ -188,6 +188,9 @@ func TestArchiveKeyRotation(t *testing.T) {
 			!strings.Contains(file, "encrypted-only") {
 			t.Error("the file lacks a key for new backups, or its directive")
 		}
+		if strings.Count(file, "AGE-SECRET-KEY-PQ-") != len(before)+1 {
+			t.Error("a key is not post-quantum")
+		}
 	}
 }
 
