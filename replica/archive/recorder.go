@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"slices"
 	"strings"
@@ -177,8 +176,8 @@ type Recorder struct {
 	seen  uint32             // the newest run seen; owned by Follow
 	flush chan chan struct{} // from Flush to Record
 
-	publishedFor *Mark       // the base snapshot at the last publishRetention; owned by Follow
-	unpublished  atomic.Bool // the last publishRetention failed
+	access      accessCheck
+	unpublished atomic.Bool // the last publishRetention failed
 }
 
 // New returns a recorder. Run Follow on every member and Record on the leader.
@@ -290,7 +289,13 @@ func (r *Recorder) Follow(ctx context.Context) {
 		select {
 		case <-sample.C:
 		case <-look.C:
-			r.pollProgress(ctx)
+			if r.Status().Recording {
+				continue
+			}
+			err := r.pollProgress(ctx)
+			if ctx.Err() == nil {
+				r.noteAccess(err)
+			}
 		case <-ctx.Done():
 			return
 		}
@@ -305,11 +310,9 @@ func (r *Recorder) sample() Mark {
 }
 
 // pollProgress reads how far another member has archived. If the archive belongs to another group,
-// no log is retained for it, because this group would start with a base snapshot anyway.
-func (r *Recorder) pollProgress(ctx context.Context) {
-	if r.Status().Recording {
-		return
-	}
+// no log is retained for it, because this group would start with a base snapshot anyway. It
+// returns an error if this member could not record.
+func (r *Recorder) pollProgress(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, endInterval)
 	defer cancel()
 	newest, err := newestRun(ctx, r.cfg.Store, r.seen)
@@ -318,24 +321,24 @@ func (r *Recorder) pollProgress(ctx context.Context) {
 	if r.seen = newest; err == nil && newest > 0 {
 		who, e, err = readRun(ctx, r.cfg.Store, newest)
 	}
-	r.noteAccess(err)
 	switch {
 	case r.Status().Recording:
 	case errors.Is(err, ErrNotExist):
 		r.seen = 0 // the archive may have been emptied, which restarts run numbers
+	case errors.Is(err, ErrDamaged), errors.Is(err, ErrUnavailable): // a new run replaces it
 	case err != nil:
+		return fmt.Errorf("cannot read the archive: %w", err)
 	case newest == 0:
 		r.change(func(s *Status) { s.Base = Mark{} })
 	case r.isOwn(who.Group, e.Signs):
 		r.change(func(s *Status) { s.Base = e.Base })
 		r.setArchived(e.Mark, e.Proof)
-		if (r.publishedFor == nil || *r.publishedFor != e.Base) && r.publishRetention(ctx) == nil {
-			r.publishedFor = &e.Base
-		}
+		return r.checkWrite(ctx, e.Base)
 	default:
 		index, _ := r.cfg.Source.Applied()
 		r.keepLog(index, proof{Index: uint64(index)})
 	}
+	return nil
 }
 
 // readRun reads the end and the claim of a run. The claim is zero if it has expired and the
@@ -351,24 +354,6 @@ func readRun(ctx context.Context, from Store, run uint32) (who claim, e end, err
 		return who, e, err
 	}
 	return claim{}, e, nil
-}
-
-// noteAccess reports a wrong key or missing permissions at a member that does not write.
-// Either would stop the archive after the next leader change.
-func (r *Recorder) noteAccess(err error) {
-	r.change(func(s *Status) {
-		switch {
-		case s.Recording:
-		case errors.Is(err, ErrKey) || errors.Is(err, fs.ErrPermission):
-			if s.Problem == "" {
-				r.cfg.Logger.Warn("failed to read the archive", "archive", r.cfg.Store.String(),
-					"error", err)
-			}
-			s.Problem = "cannot read the archive: " + err.Error()
-		case err == nil:
-			s.Problem = ""
-		}
-	})
 }
 
 // isOwn reports whether a run belongs to this group, given the run's group name and signs.
