@@ -55,6 +55,7 @@ func (a *Archiver) findBackup(ctx context.Context) error {
 	var seen location
 	if a.cfg.Home != "" {
 		seen = readLocation(a.cfg.Scratch.FS, a.cfg.Home, a.cfg.Disk)
+		seen = seen.followReturn(ctx, store, found)
 	}
 	if problem := seen.problem(store.String(), found, maxEmptyChecks+1); problem != "" {
 		return errors.New(problem)

@@ -52,7 +52,7 @@ type location struct {
 	// Joined is disks.joined.
 	Joined string `json:"joined,omitempty"`
 
-	unsaved bool // the last write of the file has failed
+	unsaved bool // the file is out of date
 }
 
 // readLocation returns the zero value if the file is missing, unusable or another member's.
@@ -108,6 +108,31 @@ func (l location) recognizes(found archive.Origin) bool {
 		found.Began.Equal(l.Lost)
 }
 
+// followReturn returns l for the archive that was found if the earlier backups have returned to it.
+// That happens when deleted objects are recovered after the leader has begun anew: the first run
+// then has the new archive's time, because the recovery does not replace newer objects.
+func (l location) followReturn(
+	ctx context.Context, store archive.Store, found archive.Origin,
+) location {
+	if l.Location != store.String() || l.recognizes(found) {
+		return l
+	}
+	c, err := archive.Load(ctx, store)
+	if err != nil { // the next check tries again
+		return l
+	}
+	isEarlier := func(b archive.Base) bool {
+		return !b.Time.Before(l.Began) && b.Time.Before(found.Began)
+	}
+	for _, h := range c.Histories {
+		if slices.ContainsFunc(h.Bases, isEarlier) {
+			l.Began, l.unsaved = found.Began, true
+			break
+		}
+	}
+	return l
+}
+
 func (l location) isNewlyAccepted(found archive.Origin) bool {
 	return !found.Accepted.IsZero() && !slices.ContainsFunc(l.Accepted, found.Accepted.Equal)
 }
@@ -131,6 +156,7 @@ func (a *Archiver) runLocationChecks(ctx context.Context, seen location) {
 		if !found.Empty || a.cfg.Group.Leadership().Leader == 0 {
 			emptyChecks = 0
 		}
+		seen = seen.followReturn(ctx, a.cfg.Archive.Store, found)
 		problem := seen.problem(at, found, emptyChecks)
 		a.setMisplaced(problem)
 		a.origin.Store(&found)

@@ -1,6 +1,7 @@
 package archiver
 
 import (
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -33,6 +34,30 @@ func TestLocationProblems(t *testing.T) {
 		got := seen.problem(c.at, c.found, c.emptyChecks)
 		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+// TestReturnOfDeletedBackups adds base snapshots to an archive that has begun anew.
+func TestReturnOfDeletedBackups(t *testing.T) {
+	first, second := time.Unix(1000, 0), time.Unix(2000, 0)
+	dir, err := archive.OpenDirectory(t.TempDir(), true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	seen, found := location{Location: dir.String(), Began: first}, archive.Origin{Began: second}
+	for i, c := range []struct {
+		base   time.Time
+		isBack bool
+	}{{second, false}, {first.Add(-time.Second), false}, {first, true}} {
+		name := fmt.Sprintf("run-00000001/base-%020d-%020d-%s/whole", i+1, 0,
+			c.base.UTC().Format("20060102T150405.000Z"))
+		if err := dir.Put(t.Context(), name, nil); err != nil {
+			t.Fatal(err)
+		}
+		got := seen.followReturn(t.Context(), dir, found).problem(dir.String(), found, 0)
+		if (got == "") != c.isBack {
+			t.Errorf("with a base snapshot from %v: got the problem %q", c.base, got)
 		}
 	}
 }
