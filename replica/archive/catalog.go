@@ -543,7 +543,7 @@ var errFound = errors.New("found")
 func Oldest(ctx context.Context, from Store) (m Mark, err error) {
 	var last name // the previous part
 	parts := 0    // parts listed for the current base snapshot
-	err = from.List(ctx, "", "", func(o Object) error {
+	err = from.List(ctx, runPrefix, "", func(o Object) error {
 		n, ok := parseName(o.Name)
 		if !ok || n.kind != kindPart && n.kind != kindManifest {
 			return nil

@@ -94,6 +94,9 @@ func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	etag := func(data []byte) string { return fmt.Sprintf(`"%x"`, md5.Sum(data)) }
 	data, exists := f.objects[r.URL.Path]
 	match, isPut := r.Header.Get("If-Match"), r.Method == http.MethodPut
+	if f.defect == "compares unquoted tags" && match != "" {
+		match = `"` + match + `"`
+	}
 	switch {
 	case r.Method == http.MethodDelete:
 		delete(f.objects, r.URL.Path)
@@ -222,6 +225,18 @@ func TestThrottledWritesAreRepeated(t *testing.T) {
 	_, version := load(t, s)
 	must(t, s.Swap(t.Context(), version, []byte("x")))
 	wantError(t, s.Swap(t.Context(), version, []byte("y")), group.ErrWitnessConflict)
+}
+
+// TestStoreThatComparesUnquotedTags uses a store that, like Ceph, rejects an If-Match in quotes.
+func TestStoreThatComparesUnquotedTags(t *testing.T) {
+	_, location := newBucket(t, "compares unquoted tags")
+	must(t, Provider{}.Create(t.Context(), testCluster, testID, location))
+	s := open(location)
+	_, version := load(t, s)
+	must(t, s.Swap(t.Context(), version, []byte("x")))
+	for _, stale := range []group.WitnessStore{s, open(location)} {
+		wantError(t, stale.Swap(t.Context(), version, []byte("y")), group.ErrWitnessConflict)
+	}
 }
 
 // TestLostResponseIsUnknown fails if the SDK retries the write and reports a conflict with itself.

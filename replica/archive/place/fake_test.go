@@ -33,6 +33,7 @@ type fakeS3 struct {
 	uploadIDs map[string]string
 	accessKey string // the only valid one
 	requests  int
+	reversed  bool // listings are in descending order
 	// intercept handles a request in place of the bucket if it returns true.
 	intercept func(http.ResponseWriter, *http.Request) bool
 }
@@ -68,9 +69,9 @@ func startBucket(t *testing.T, start func(http.Handler) *httptest.Server) (*fake
 	} {
 		t.Setenv(name, value)
 	}
-	delay, client := firstRetryDelay, newHTTPClient
-	t.Cleanup(func() { firstRetryDelay, newHTTPClient = delay, client })
-	firstRetryDelay = 0
+	delay, client := maxRetryDelay, newHTTPClient
+	t.Cleanup(func() { maxRetryDelay, newHTTPClient = delay, client })
+	maxRetryDelay = 0
 	newHTTPClient = func() *awshttp.BuildableClient {
 		return client().WithTransportOptions(func(transport *http.Transport) {
 			// Proxy is called before any name is resolved or connection is made.
@@ -160,9 +161,12 @@ func (f *fakeS3) list(w http.ResponseWriter, r *http.Request) {
 		Contents              []contents
 	}
 	q := r.URL.Query()
-	after := max(q.Get("start-after"), q.Get("continuation-token"))
-	for _, key := range slices.Sorted(maps.Keys(f.objects)) {
-		if key <= after || !strings.HasPrefix(key, q.Get("prefix")) {
+	keys := slices.Sorted(maps.Keys(f.objects))
+	if f.reversed {
+		slices.Reverse(keys)
+	}
+	for _, key := range keys[slices.Index(keys, q.Get("continuation-token"))+1:] {
+		if key <= q.Get("start-after") || !strings.HasPrefix(key, q.Get("prefix")) {
 			continue
 		}
 		if len(out.Contents) == pageKeys {

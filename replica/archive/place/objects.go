@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"net/url"
 	"path/filepath"
+	"strings"
+	"sync/atomic"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -47,7 +49,12 @@ func Resolve(text string) (location string, isBucket bool, err error) {
 
 // Objects provides compare-and-swap on small objects in a bucket. It is safe for concurrent use.
 // Reads and writes are not retried, so a rejection always refers to the only attempt.
-type Objects struct{ bucket *bucket }
+type Objects struct {
+	bucket *bucket
+	// acceptsQuotes and rejectsQuotes record the form of If-Match with which a write has succeeded.
+	// HTTP requires an entity tag in quotes, but some versions of Ceph match only one without.
+	acceptsQuotes, rejectsQuotes atomic.Bool
+}
 
 // OpenObjects returns the objects at an S3 URL. It does not access the bucket.
 func OpenObjects(text string) (*Objects, error) {
@@ -62,7 +69,7 @@ func OpenObjects(text string) (*Objects, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Objects{store.(*bucket)}, nil
+	return &Objects{bucket: store.(*bucket)}, nil
 }
 
 func withoutRetries(o *s3.Options) { o.Retryer, o.RetryMaxAttempts = aws.NopRetryer{}, 0 }
@@ -72,9 +79,8 @@ func (o *Objects) Get(
 	ctx context.Context, name string, maxBytes int64,
 ) (data []byte, etag string, err error) {
 	b := o.bucket
-	in := &s3.GetObjectInput{Bucket: &b.name, Key: b.key(name)}
 	err = b.do(ctx, func(ctx context.Context, client *s3.Client) error {
-		object, err := client.GetObject(ctx, in, withoutRetries)
+		object, err := b.getObject(ctx, client, name, withoutRetries)
 		if err != nil {
 			return err
 		}
@@ -83,9 +89,6 @@ func (o *Objects) Get(
 		data, err = io.ReadAll(io.LimitReader(object.Body, maxBytes))
 		return err
 	})
-	if codeOf(err) == "NoSuchKey" {
-		return nil, "", fmt.Errorf("%s: %w", name, archive.ErrNotExist)
-	}
 	if err != nil {
 		return nil, "", b.explain(err, permissionGet)
 	}
@@ -96,6 +99,33 @@ func (o *Objects) Get(
 // new entity tag. After ErrChanged, ErrThrottled or archive.ErrNotExist nothing was written. After
 // any other error the write may have taken effect, or may still take effect.
 func (o *Objects) Swap(ctx context.Context, name, etag string, data []byte) (string, error) {
+	unquoted := strings.Trim(etag, `"`)
+	if unquoted == etag || unquoted == "" || o.acceptsQuotes.Load() {
+		return o.swap(ctx, name, etag, data)
+	}
+	if !o.rejectsQuotes.Load() {
+		next, err := o.swap(ctx, name, etag, data)
+		if err == nil {
+			o.acceptsQuotes.Store(true)
+		}
+		if !errors.Is(err, ErrChanged) {
+			return next, err
+		}
+		// Only a store that has rejected the current tag gets the nonstandard form.
+		_, current, getErr := o.Get(ctx, name, 0)
+		if getErr != nil || current != etag {
+			return "", err
+		}
+	}
+	next, err := o.swap(ctx, name, unquoted, data)
+	if err == nil {
+		o.rejectsQuotes.Store(true)
+	}
+	return next, err
+}
+
+// swap is one attempt of Swap.
+func (o *Objects) swap(ctx context.Context, name, etag string, data []byte) (string, error) {
 	in := s3.PutObjectInput{IfMatch: &etag}
 	if etag == "" {
 		in = s3.PutObjectInput{IfNoneMatch: aws.String("*")}
@@ -107,7 +137,7 @@ func (o *Objects) Swap(ctx context.Context, name, etag string, data []byte) (str
 		return "", ErrChanged
 	case codeOf(err) == "NoSuchKey":
 		return "", fmt.Errorf("%s: %w", name, archive.ErrNotExist)
-	case statusOf(err) == http.StatusTooManyRequests, codeOf(err) == "SlowDown":
+	case isThrottling(err):
 		return "", fmt.Errorf("%w (%s)", ErrThrottled, detailOf(err))
 	case err != nil:
 		return "", o.bucket.explain(err, permissionPut)

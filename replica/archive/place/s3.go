@@ -8,12 +8,12 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -46,6 +46,8 @@ type bucket struct {
 	clients *clientCache
 	name    string
 	prefix  string // empty, or ends with a slash
+	// listsOnlyDirectories is set once the store has rejected a prefix without a final slash.
+	listsOnlyDirectories atomic.Bool
 }
 
 var (
@@ -174,10 +176,9 @@ func (b *bucket) Holds(ctx context.Context, name string, data []byte) (same bool
 func (b *bucket) download(
 	ctx context.Context, name string, read func(*s3.GetObjectOutput) error,
 ) error {
-	in := &s3.GetObjectInput{Bucket: &b.name, Key: b.key(name)}
 	err := b.do(ctx, func(ctx context.Context, client *s3.Client) error {
 		for attempt := 1; ; attempt++ {
-			object, err := client.GetObject(ctx, in)
+			object, err := b.getObject(ctx, client, name)
 			if err != nil {
 				return err
 			}
@@ -188,66 +189,38 @@ func (b *bucket) download(
 			}
 		}
 	})
-	// Any other 404, such as a missing bucket or a proxy's error page, proves nothing about
-	// the object.
-	if codeOf(err) == "NoSuchKey" {
-		return fmt.Errorf("%s: %w", name, archive.ErrNotExist)
-	}
 	return b.explain(err, permissionGet)
 }
 
-// List implements archive.Store.
-func (b *bucket) List(
-	ctx context.Context, prefix, after string, visit func(archive.Object) error,
-) error {
-	in := &s3.ListObjectsV2Input{Bucket: &b.name, Prefix: b.key(prefix)}
-	if after != "" {
-		in.StartAfter = b.key(after)
-	}
-	for {
-		var page *s3.ListObjectsV2Output
-		err := b.do(ctx, func(ctx context.Context, client *s3.Client) (err error) {
-			page, err = client.ListObjectsV2(ctx, in)
-			return err
-		})
-		if code := codeOf(err); code == "NoSuchKey" || code == "NotImplemented" {
-			return fmt.Errorf("cannot list objects (%w): %w", errors.ErrUnsupported,
-				b.explain(err, permissionList))
-		}
-		if err != nil {
-			return b.explain(err, permissionList)
-		}
-		if err := b.checkPage(in, page); err != nil {
-			return err
-		}
-		for _, o := range page.Contents {
-			err := visit(archive.Object{
-				Name:      strings.TrimPrefix(aws.ToString(o.Key), b.prefix),
-				SizeBytes: aws.ToInt64(o.Size),
-			})
-			if err != nil {
-				return err
-			}
-		}
-		if !aws.ToBool(page.IsTruncated) {
+// getObject starts a download. Its error wraps archive.ErrNotExist for a missing object.
+func (b *bucket) getObject(
+	ctx context.Context, client *s3.Client, name string, opts ...func(*s3.Options),
+) (*s3.GetObjectOutput, error) {
+	in := &s3.GetObjectInput{Bucket: &b.name, Key: b.key(name)}
+	errMissing := fmt.Errorf("%s: %w", name, archive.ErrNotExist)
+	object, err := client.GetObject(ctx, in, opts...)
+	// A store can deny the read of a missing object to a user who may list only a prefix of the
+	// bucket. Only a successful listing shows that the object is missing.
+	if isDenial(err) {
+		listed := false
+		listErr := b.List(ctx, name, "", func(o archive.Object) error {
+			listed = listed || o.Name == name
 			return nil
+		})
+		if listErr != nil {
+			return nil, err
 		}
-		in.ContinuationToken = page.NextContinuationToken
+		if !listed {
+			return nil, errMissing
+		}
+		object, err = client.GetObject(ctx, in, opts...) // it may have been created meanwhile
 	}
-}
-
-// checkPage rejects the responses that the SDK would pass off as the end of a listing.
-func (b *bucket) checkPage(in *s3.ListObjectsV2Input, page *s3.ListObjectsV2Output) error {
-	if page.Name == nil && page.IsTruncated == nil && page.KeyCount == nil && page.Contents == nil {
-		return fmt.Errorf("the response for bucket %s is not an S3 listing: check that the "+
-			"endpoint is the S3 API, not a web console", b.name)
+	// Any other 404, such as a missing bucket or a proxy's error page, proves nothing about
+	// the object.
+	if codeOf(err) == "NoSuchKey" {
+		return nil, errMissing
 	}
-	next := aws.ToString(page.NextContinuationToken)
-	if aws.ToBool(page.IsTruncated) && (next == "" || next == aws.ToString(in.ContinuationToken)) {
-		return fmt.Errorf("the listing of bucket %s is incomplete and has no new continuation "+
-			"token: use an object store that implements ListObjectsV2", b.name)
-	}
-	return nil
+	return object, err
 }
 
 // Remove implements archive.Store.

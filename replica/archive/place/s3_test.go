@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -76,6 +75,7 @@ func TestRetries(t *testing.T) {
 	s, ctx := mustOpen(t, place), t.Context()
 	for code, status := range map[string]int{
 		"SlowDown": 503, "InternalError": 500, "Busy": 429, "ConditionalRequestConflict": 409,
+		"KMS.ThrottlingException": 400,
 	} {
 		// Only the last attempt of each request succeeds.
 		fake.handle(func(w http.ResponseWriter, _ *http.Request) bool {
@@ -101,16 +101,6 @@ func TestRetries(t *testing.T) {
 			t.Errorf("%d attempts, want %d", fake.requests, maxAttempts)
 		}
 	})
-}
-
-func TestRetryDelay(t *testing.T) {
-	for attempt, limit := range map[int]time.Duration{
-		1: 100 * time.Millisecond, 6: 3200 * time.Millisecond, 100: 3200 * time.Millisecond,
-	} {
-		if got := retryDelay(attempt, true); got < limit/2 || got > limit {
-			t.Errorf("delay after attempt %d is %s, want %s to %s", attempt, got, limit/2, limit)
-		}
-	}
 }
 
 func TestCreateWithLostResponse(t *testing.T) {
@@ -168,6 +158,8 @@ func TestErrorsGiveTheCause(t *testing.T) {
 		{301, "PermanentRedirect", "", "", "region or endpoint"},
 		{400, "AuthorizationHeaderMalformed", "expecting 'eu-north-1'", "", "region=eu-north-1"},
 		{403, "AccessDenied", "", "eu-west-1", "allow s3:GetObject"},
+		{403, "AccessDenied", "not authorized to perform: kms:Decrypt", "", "the KMS key"},
+		{400, "KMS.DisabledException", "", "", "enable the key"},
 		{403, "QuotaExceeded", "over quota", "", "over quota"},
 		{403, "SignatureDoesNotMatch", "", "", "rejected the credentials"},
 		{400, "ExpiredToken", "", "eu-west-1", "rejected the credentials"},

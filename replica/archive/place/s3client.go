@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"slices"
@@ -28,8 +27,6 @@ const (
 	defaultRegion = "us-east-1"
 	// maxAttempts bounds the attempts for one request. AWS_MAX_ATTEMPTS overrides it.
 	maxAttempts = 7
-	// maxDoublings bounds the growth of the delay between attempts.
-	maxDoublings = 5
 	// reloadInterval is the minimum time between reloads that are caused by rejected requests.
 	reloadInterval = 5 * time.Second
 	// expiryWindow is how long before their expiry temporary credentials are renewed.
@@ -38,8 +35,8 @@ const (
 
 // Tests replace these, to avoid waiting and to restrict requests to their own servers.
 var (
-	firstRetryDelay = 100 * time.Millisecond
-	newHTTPClient   = awshttp.NewBuildableClient
+	maxRetryDelay = 3 * time.Second
+	newHTTPClient = awshttp.NewBuildableClient
 )
 
 // clientCache holds the S3 client of a bucket, and replaces it when credentials or CA
@@ -162,7 +159,7 @@ func loadConfig(ctx context.Context, u bucketURL) (aws.Config, error) {
 		// The SDK's own checksums are sent in trailers, which many providers reject.
 		config.WithRequestChecksumCalculation(aws.RequestChecksumCalculationWhenRequired),
 		config.WithResponseChecksumValidation(aws.ResponseChecksumValidationWhenRequired),
-		config.WithHTTPClient(newHTTPClient()),
+		config.WithHTTPClient(newHTTPClient().WithTransportOptions(limitStalls)),
 		config.WithLogger(logging.Nop{}))
 	token.url = cfg.BaseEndpoint
 	return cfg, err
@@ -179,39 +176,32 @@ func newClient(cfg aws.Config, u bucketURL) *s3.Client {
 		}
 		o.Credentials = explainedProvider{cfg.Credentials, u.instanceRole}
 		o.HTTPSignerV4 = signer{o.HTTPSignerV4, u.gcs || isGoogleEndpoint(u.endpoint)}
+		o.APIOptions = append(o.APIOptions, limitBodyStalls)
 		o.Retryer = retry.NewStandard(setRetryPolicy)
 	})
 }
 
 // setRetryPolicy makes a request outlast several seconds of throttling or server errors.
 func setRetryPolicy(o *retry.StandardOptions) {
-	o.MaxAttempts = maxAttempts
+	o.MaxAttempts, o.MaxBackoff = maxAttempts, maxRetryDelay
 	// The SDK's retry quota would disable retries for a while after each outage.
 	o.RateLimiter = ratelimit.None
-	o.Backoff = retry.BackoffDelayerFunc(func(attempt int, err error) (time.Duration, error) {
-		return retryDelay(attempt, statusOf(err) != 0), nil
-	})
+	// The SDK waits longer after throttling. A server that fails gets that time too, but not one
+	// that is unreachable, so that a wrong address is reported quickly.
+	o.Throttles = append(o.Throttles, retry.IsErrorThrottleFunc(func(err error) aws.Ternary {
+		return aws.BoolTernary(statusOf(err) >= http.StatusBadRequest)
+	}))
 	o.Retryables = slices.Insert(o.Retryables, 0, retry.IsErrorRetryable(
 		retry.IsErrorRetryableFunc(func(err error) aws.Ternary {
 			switch {
 			case isCertificateError(err):
 				return aws.FalseTernary
-			case statusOf(err) == http.StatusTooManyRequests,
+			case isThrottling(err),
 				codeOf(err) == "ConditionalRequestConflict", codeOf(err) == "OperationAborted":
 				return aws.TrueTernary
 			}
 			return aws.UnknownTernary
 		})))
-}
-
-// retryDelay is exponential backoff with jitter. A server that responds is given more time
-// than one that is unreachable, so that a wrong address is reported quickly.
-func retryDelay(attempt int, responded bool) time.Duration {
-	delay := firstRetryDelay << min(max(attempt-1, 0), maxDoublings)
-	if !responded {
-		delay /= 4
-	}
-	return delay/2 + rand.N(delay/2+1)
 }
 
 func isCertificateError(err error) bool {

@@ -69,14 +69,18 @@ func (b *bucket) explain(err error, permission string) error {
 	case slices.Contains(invalidKeyCodes, code):
 		return fmt.Errorf("%s rejected the credentials (%s): replace the access key or token, or "+
 			"correct the endpoint", hostOf(response), detail)
-	case code == "AccessDenied":
+	case strings.HasPrefix(code, "KMS.") && !isThrottling(err),
+		isDenial(err) && strings.Contains(detail, "kms:"):
+		return fmt.Errorf("the KMS key of bucket %s cannot be used (%s): enable the key, and "+
+			"allow kms:GenerateDataKey and kms:Decrypt for it", b.name, detail)
+	case isDenial(err):
 		return fmt.Errorf("access to %s was denied (%s): allow %s in the policies of the user or "+
 			"role and of the bucket", b, detail, permission)
 	case status == http.StatusNotImplemented && permission == permissionPut:
 		return fmt.Errorf("%s does not implement the upload request (%s): use an object store "+
 			"with conditional writes (If-None-Match): %w", hostOf(response), detail,
 			errors.ErrUnsupported)
-	case status == http.StatusTooManyRequests, status >= http.StatusInternalServerError:
+	case isThrottling(err), status >= http.StatusInternalServerError:
 		return fmt.Errorf("%s is unavailable or is throttling requests (HTTP %d, %s): retry later",
 			hostOf(response), status, detail)
 	case code == "NotFound", code == "":
@@ -110,9 +114,16 @@ func explainConnection(err error) error {
 
 // isRejection reports whether other credentials or CA certificates could prevent the error.
 func isRejection(err error) bool {
-	code := codeOf(err)
-	return code == "AccessDenied" || slices.Contains(invalidKeyCodes, code) ||
-		isCertificateError(err)
+	return isDenial(err) || slices.Contains(invalidKeyCodes, codeOf(err)) || isCertificateError(err)
+}
+
+// isDenial reports whether a policy forbids a request. A 403 without a body is Forbidden.
+func isDenial(err error) bool { return codeOf(err) == "AccessDenied" || codeOf(err) == "Forbidden" }
+
+// isThrottling reports whether a rate limit of the store or its key service rejected a request.
+func isThrottling(err error) bool {
+	codes := []string{"SlowDown", "ThrottlingException", "KMS.ThrottlingException"}
+	return statusOf(err) == http.StatusTooManyRequests || slices.Contains(codes, codeOf(err))
 }
 
 // credentialsError is a failure to obtain credentials. It deliberately wraps nothing: a 404 or
