@@ -457,7 +457,7 @@ fault-rolling: ## run MIGRATIONS (20) rolling migrations, half with a kill or pa
 	  -seed=$(or $(SEED),1) -migrations=$(or $(MIGRATIONS),20) -bounds
 
 fault-backup: ## kill members and the backup STORE for DURATION (30m), then restore
-	cd test && $(GO) test -count=1 -timeout 120m -run TestKills -v ./faults/archive -args -duration=$(or $(DURATION),30m) -store=$(or $(STORE),versitygw) -restores=100 -bounds
+	cd test && $(GO) test -count=1 -timeout 120m -run 'TestKills|TestStoreContract' -v ./faults/archive -args -duration=$(or $(DURATION),30m) -store=$(or $(STORE),versitygw) -restores=100 -bounds
 
 fault-elector: ## stop the leader of kvorum elector in every way, CYCLES times
 	cd test && $(GO) test -count=1 -timeout 120m -v ./faults/failover -args -cycles=$(CYCLES) -clocks -bounds
