@@ -179,20 +179,32 @@ func (c *snapshotSaveCommand) reach(ctx context.Context, conn *client.Client) er
 	return err
 }
 
-// maxQuorumWait limits the wait for one member to confirm that it is current. It outlasts an
-// election.
+// maxQuorumWait limits the first wait for one member to confirm that it is current, so that a
+// partitioned member does not hold up the others. It outlasts an election.
 const maxQuorumWait = 3 * time.Second
 
 // findCurrent returns a client of the first voter that has applied all acknowledged writes, or nil.
 func (c *snapshotSaveCommand) findCurrent(ctx context.Context) *client.Client {
+	conn := c.findCurrentWithin(ctx, min(c.connect.Timeout, maxQuorumWait))
+	if conn == nil && !c.stale && c.connect.Timeout > maxQuorumWait {
+		// A cluster that is merely slow must not fail the backup.
+		conn = c.findCurrentWithin(ctx, c.connect.Timeout)
+	}
+	return conn
+}
+
+func (c *snapshotSaveCommand) findCurrentWithin(
+	ctx context.Context, timeout time.Duration,
+) *client.Client {
 	for _, endpoint := range c.connect.List() {
 		conn, err := c.connect.ClientOf([]string{endpoint})
 		if err != nil {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(ctx, min(c.connect.Timeout, maxQuorumWait))
+		ctx, cancel := context.WithTimeout(ctx, timeout)
 		_, err = conn.MemberList(ctx, true)
-		if cancel(); err == nil {
+		cancel()
+		if err == nil {
 			return conn
 		}
 		conn.Close()
