@@ -192,7 +192,7 @@ func TestTenantFlagsAreChecked(t *testing.T) {
 		"--user-rate-limits=alice=NaN":             "expected USER=RATE",
 		"--user-rate-limits=a=1,a=2":               "twice",
 		"--audit-log=stderr":                       "specify stdout or a file",
-		"--audit-log --log-level=warn":             "is followed by the flag",
+		"--audit-log --log-level=warn":             "requires a value: --audit-log",
 		"--audit-log-reads=a":                      "requires --audit-log",
 		"--audit-log=a --audit-log-max-size=100":   "at least 4KiB",
 		"--audit-log=a --audit-log-max-files=1001": "between 1 and 1000",

@@ -40,7 +40,7 @@ func (s *settings) readArguments(args []string) error {
 		}
 		old = ""
 		if name == "config" && hasText && !isOff(text) { // etcd would run without that file
-			return fmt.Errorf("unknown flag --config, did you mean --config-file %s?", text)
+			return fmt.Errorf("unknown flag --%s, did you mean --config-file %s?", name, text)
 		}
 		if ignored[name] {
 			old = name

@@ -138,8 +138,8 @@ func (s *builder) checkPlaintext(p tlsPort) error {
 		return nil
 	}
 	return usage.Errorf("--%s has no effect, because no %s URL uses TLS: use https in "+
-		"--listen-%[2]s-urls, with --%[3]scert-file and --%[3]skey-file, or remove the setting "+
-		"if a proxy verifies the certificates", flag, p.kind, p.prefix)
+		"--%s, with --%[4]scert-file and --%[4]skey-file, or remove the setting if a proxy "+
+		"verifies the certificates", flag, p.kind, "listen-"+p.kind+"-urls", p.prefix)
 }
 
 // dialsTLS reports whether a new member may verify a server with the CA of the port.
