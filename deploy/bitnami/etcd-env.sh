@@ -9,7 +9,10 @@ for name in ALLOW_NONE_AUTHENTICATION ETCD_{ROOT_PASSWORD,NAME,LOG_LEVEL,ON_K8S,
 	ETCD_INITIAL_CLUSTER{,_TOKEN,_STATE} \
 	ETCD_{{,PEER_}AUTO_TLS,{CERT,KEY,TRUSTED_CA}_FILE,CLIENT_CERT_AUTH}; do
 	file=${name}_FILE
-	[[ -n ${!file:-} ]] || continue
+	if [[ -z ${!file:-} ]]; then
+		unset "$file" # the member rejects an empty ETCD_ROOT_PASSWORD_FILE
+		continue
+	fi
 	if [[ ! -f ${!file} || ! -r ${!file} || -z $(<"${!file}") ]]; then
 		echo "kvorum: $file: ${!file} is missing, empty or not readable by user $UID" >&2
 		exit 1

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kvorum/kvorum/internal/util/secret"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -39,7 +40,7 @@ func (s *settings) readBitnamiPassword(
 		if err != nil {
 			return fmt.Errorf("%s: %w", bitnamiPasswordFile, err)
 		}
-		variable, password = bitnamiPasswordFile, strings.TrimRight(string(data), "\n")
+		variable, password = bitnamiPasswordFile, secret.FromText(data)
 	}
 	if password != "" {
 		return set(variable, flag, password)
@@ -50,6 +51,8 @@ func (s *settings) readBitnamiPassword(
 	case !isOff(allowsNone): // compose files combine this with an empty password
 	case slices.Contains(in.Environment, bitnamiPassword+"="):
 		s.noteEmpty(flag, bitnamiPassword)
+	case slices.Contains(in.Environment, bitnamiPasswordFile+"="):
+		s.noteEmpty(flag, bitnamiPasswordFile)
 	case allowsNone != "":
 		s.noteEmpty(flag, bitnamiAllowsNone)
 	}

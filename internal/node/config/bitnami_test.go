@@ -9,7 +9,9 @@ import (
 
 func TestBitnamiPassword(t *testing.T) {
 	t.Chdir(t.TempDir())
-	for name, content := range map[string]string{"secret": "hunter2\n", "empty": "", "f": "{}"} {
+	for name, content := range map[string]string{
+		"secret": "hunter2\n", "windows": "\ufeffhunter2\r\n", "empty": "", "f": "{}",
+	} {
 		if err := os.WriteFile(name, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -21,6 +23,10 @@ func TestBitnamiPassword(t *testing.T) {
 		"ETCD_ROOT_PASSWORD=x KVORUM_INITIAL_ROOT_PASSWORD=hunter2": "hunter2",
 		"ETCD_ROOT_PASSWORD= ALLOW_NONE_AUTHENTICATION=yes":         "",
 		"ETCD_ROOT_PASSWORD=":                                       "error",
+		"ETCD_ROOT_PASSWORD_FILE=windows":                           "hunter2",
+		"ETCD_ROOT_PASSWORD_FILE= ETCD_ROOT_PASSWORD=hunter2":       "hunter2",
+		"ETCD_ROOT_PASSWORD_FILE= ALLOW_NONE_AUTHENTICATION=yes":    "",
+		"ETCD_ROOT_PASSWORD_FILE=":                                  "error",
 		"ALLOW_NONE_AUTHENTICATION=no":                              "error",
 		"ETCD_ROOT_PASSWORD_FILE=empty":                             "error",
 		"ETCD_ROOT_PASSWORD_FILE=missing":                           "error",

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/kvorum/kvorum/internal/util/procgroup"
+	"github.com/kvorum/kvorum/internal/util/secret"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/spf13/cobra"
@@ -86,12 +87,10 @@ func AskPassword(cmd *cobra.Command, prompt, flag string) (string, error) {
 	if err != nil && err != io.EOF {
 		return "", fmt.Errorf("failed to read the password: %w", err)
 	}
-	// some shells prefix piped text with a byte order mark
-	line = string(textutil.DecodeBOM([]byte(line)))
-	if line == "" {
+	if len(textutil.DecodeBOM([]byte(line))) == 0 {
 		return "", usage.Errorf("no password was provided: use --%s or standard input", flag)
 	}
-	return strings.TrimRight(line, "\r\n"), nil
+	return secret.FromText([]byte(line)), nil
 }
 
 // readHidden reads a line from a terminal without echo. If ctx is canceled, for example by Ctrl-C,
