@@ -233,11 +233,12 @@ func TestTLSFlagsAreChecked(t *testing.T) {
 // TestServePlainAndTLSOnOnePort checks that one address serves both plaintext and TLS if it is
 // listed with both schemes.
 func TestServePlainAndTLSOnOnePort(t *testing.T) {
-	s := startServed(t, "http", "--auto-tls", "--listen-metrics-urls=http://"+freeAddress(t),
+	s := startServed(t, "http", "--listen-metrics-urls=http://"+freeAddress(t),
 		"--socket-reuse-address")
 	s.stop()
 	<-s.result
 	s.args[2] = "--listen-client-urls=http://" + s.client + ",https://" + s.client
+	s.args = append(s.args, "--auto-tls")
 	s.start(t)
 	if r := runLine(t, "", "put", "k", "v", "--endpoints=http://"+s.client); r.status != 0 {
 		t.Error(r)

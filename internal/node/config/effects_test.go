@@ -309,11 +309,11 @@ var effects = map[string]struct {
 		func(s *node.Config) any { return s.Server.Tuning.CompactionRevisions }, "0", "7",
 	},
 	"cert-file": {
-		"--cert-file=c --key-file=k",
+		clientTLS,
 		func(s *node.Config) any { return s.ClientTLS.Options.CertFile }, "", "c",
 	},
 	"key-file": {
-		"--cert-file=c --key-file=k",
+		clientTLS,
 		func(s *node.Config) any { return s.ClientTLS.Options.KeyFile }, "", "k",
 	},
 	"client-cert-auth": {
@@ -340,14 +340,15 @@ var effects = map[string]struct {
 		func(s *node.Config) any { return s.ClientTLS.Options.AllowedHostnames }, "[]", "[a b]",
 	},
 	"auto-tls": {
-		"--auto-tls", func(s *node.Config) any { return s.ClientTLS.Auto }, "false", "true",
+		"--auto-tls --listen-client-urls=https://127.0.0.1:1 --advertise-client-urls=https://h:1",
+		func(s *node.Config) any { return s.ClientTLS.Auto }, "false", "true",
 	},
 	"peer-cert-file": {
-		"--peer-cert-file=c --peer-key-file=k",
+		peerTLS,
 		func(s *node.Config) any { return s.PeerTLS.Options.CertFile }, "", "c",
 	},
 	"peer-key-file": {
-		"--peer-cert-file=c --peer-key-file=k",
+		peerTLS,
 		func(s *node.Config) any { return s.PeerTLS.Options.KeyFile }, "", "k",
 	},
 	"peer-client-cert-auth": {
@@ -386,7 +387,8 @@ var effects = map[string]struct {
 		func(s *node.Config) any { return s.PeerTLS.Options.AllowedHostnames }, "[]", "[a b]",
 	},
 	"peer-auto-tls": {
-		"--peer-auto-tls", func(s *node.Config) any { return s.PeerTLS.Auto }, "false", "true",
+		"--peer-auto-tls --listen-peer-urls=https://127.0.0.1:2",
+		func(s *node.Config) any { return s.PeerTLS.Auto }, "false", "true",
 	},
 	"cipher-suites": {
 		"--cipher-suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",

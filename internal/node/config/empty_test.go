@@ -25,6 +25,8 @@ func TestEmptyValues(t *testing.T) {
 		{env: "KVORUM_INITIAL_SNAPSHOT=", want: "KVORUM_INITIAL_SNAPSHOT is empty"},
 		{file: "archive: ./a\narchive-all-days:", want: "archive-all-days on line 2 is empty"},
 		{file: "witness:", want: "the key witness on line 1 is empty"},
+		{file: "user-rate-limits: []", want: "the key user-rate-limits on line 1 is empty"},
+		{file: "audit-log: a\naudit-log-reads: ['']", want: "audit-log-reads on line 2 is empty"},
 		{file: "strict-auth: ''", want: "the key strict-auth on line 1 is empty"},
 		{args: "--initial-root-password --name=a", want: "requires a value"},
 
@@ -37,6 +39,18 @@ func TestEmptyValues(t *testing.T) {
 		{file: file + "trusted-ca-file: ''\ndata-dir:\npeer-transport-security: {allowed-cn: }"},
 		{file: "audit-log: a", env: "KVORUM_AUDIT_LOG="},
 	})
+}
+
+func TestEmptyListsDoNotAllowAll(t *testing.T) {
+	for _, value := range []string{"", "''", "[]", "['']"} {
+		cfg, err := sources{file: "cors: " + value + "\nhost-whitelist: " + value}.load(t)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(cfg.HTTP.CORS)+len(cfg.HTTP.Hosts) > 0 {
+			t.Errorf("%s: origins %q, hosts %q", value, cfg.HTTP.CORS, cfg.HTTP.Hosts)
+		}
+	}
 }
 
 func TestBareRelativeLocations(t *testing.T) {

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -61,6 +62,7 @@ func (s *settings) ignoreUnknownVariable(variable string, intended *Flag, text s
 		if strings.HasPrefix(variable, etcdPrefix) {
 			s.warn(message, "environment-variable", variable)
 		}
+		s.noteRelatedVariable(variable, text)
 		return
 	}
 	nearest := intended.Variables()[0]
@@ -68,6 +70,28 @@ func (s *settings) ignoreUnknownVariable(variable string, intended *Flag, text s
 	s.unapplied = append(s.unapplied, unappliedSetting{
 		flag: intended, text: text,
 		problem: fmt.Sprintf("the variable %s is unknown (did you mean %s?)", variable, nearest),
+	})
+}
+
+// serviceVariable matches the variables that Kubernetes defines for each service of a namespace.
+var serviceVariable = regexp.MustCompile(`_(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_\d+_.+)?)$`)
+
+// noteRelatedVariable records an unknown variable that is named after a protection.
+func (s *settings) noteRelatedVariable(variable, text string) {
+	prefix, rest, _ := strings.Cut(variable, "_")
+	name := flagOfVariable(rest)
+	related := relatedProtection(name)
+	if related == nil || serviceVariable.MatchString(variable) {
+		return
+	}
+	// The scripts around etcd have their own variables, such as ETCD_RELEASE_ARCHIVE.
+	if prefix+"_" == etcdPrefix && !strings.HasPrefix(name, related.Name) {
+		return
+	}
+	s.unapplied = append(s.unapplied, unappliedSetting{
+		related: related, text: text,
+		problem: fmt.Sprintf("the variable %s is unknown (a similar one is %s)", variable,
+			related.Variables()[0]),
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/kvorum/kvorum/internal/util/origin"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
@@ -212,8 +213,10 @@ func isNull(node *yaml.Node) bool {
 	return node.Kind == yaml.ScalarNode && node.ShortTag() == "!!null"
 }
 
-func isEmptyScalar(node *yaml.Node) bool {
-	return isNull(node) || (node.Kind == yaml.ScalarNode && node.Value == "")
+// isEmptyNode reports whether a value is null, an empty string or an empty list.
+func isEmptyNode(node *yaml.Node) bool {
+	text, err := nodeText(node)
+	return isNull(node) || (err == nil && text == "")
 }
 
 func (s *settings) setFromKey(key string, node *yaml.Node) error {
@@ -247,7 +250,7 @@ func (s *settings) setFromKey(key string, node *yaml.Node) error {
 		s.ignoreKey(node, key, nearestKey(key, s.fileKeys()))
 		return nil
 	}
-	if f := Lookup(key); f != nil && f.Group == Own && isEmptyScalar(node) {
+	if f := Lookup(key); f != nil && f.Group == Own && isEmptyNode(node) {
 		s.noteEmpty(key, fmt.Sprintf("the key %s on line %d", key, node.Line))
 	}
 	if isNull(node) {
@@ -298,6 +301,12 @@ func (s *settings) noteIgnored(key string, node *yaml.Node, problem string, repl
 	if u.flag != nil && key != u.flag.Name && key != fileKey(u.flag.Name) {
 		u.problem += " (did you mean " + fileKey(u.flag.Name) + "?)"
 	}
+	if u.flag == nil {
+		u.related = relatedProtection(strings.ReplaceAll(key, "backup", "archive"))
+	}
+	if u.related != nil {
+		u.problem += " (a similar key is " + u.related.Name + ")"
+	}
 	s.unapplied = append(s.unapplied, u)
 }
 
@@ -344,6 +353,9 @@ func (s *settings) setNode(name, as string, node *yaml.Node) error {
 		return nil
 	}
 	if text == "" && f.Default != "" && f.Kind != List && f.Kind != URLs {
+		return nil
+	}
+	if text == "" && f.Default == origin.Any { // only an explicit * allows all
 		return nil
 	}
 	switch f.Kind {

@@ -35,7 +35,7 @@ func TestStartsWhereEtcdStarts(t *testing.T) {
 		{args: "--max-txn-ops=0 --max-request-bytes=0", warning: "max-request-bytes"},
 		{args: "--snapshot-count=18446744073709551615"},
 		{args: "--max-request-bytes=2147483647", warning: "using the maximum"},
-		{args: "--cert-file=without-key"},
+		{args: "--cert-file=without-key --join=https://h:1"},
 		{args: "--name=rack/a"},
 		{args: "--name=a --initial-cluster=default=http://localhost:2380"},
 		{args: "--initial-cluster=default=http://127.0.0.1:2380 " +

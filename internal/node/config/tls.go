@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"fmt"
 	"net/url"
 	"slices"
 	"strings"
@@ -55,7 +56,8 @@ func (s *builder) checkTLS() error {
 		if s.forCommand { // a command opens no port
 			continue
 		}
-		if err := cmp.Or(s.checkPlaintext(p), p.checkTrustedCA()); err != nil {
+		err := cmp.Or(s.checkPlaintext(p), p.checkTrustedCA(), s.checkUnusedCertificate(p))
+		if err != nil {
 			return err
 		}
 	}
@@ -140,6 +142,28 @@ func (s *builder) checkPlaintext(p tlsPort) error {
 	return usage.Errorf("--%s has no effect, because no %s URL uses TLS: use https in "+
 		"--%s, with --%[4]scert-file and --%[4]skey-file, or remove the setting if a proxy "+
 		"verifies the certificates", flag, p.kind, "listen-"+p.kind+"-urls", p.prefix)
+}
+
+// checkUnusedCertificate rejects a new member that has a certificate, but would serve plaintext. It
+// only warns if the member may be switching to TLS, or presents the certificate elsewhere.
+func (s *builder) checkUnusedCertificate(p tlsPort) error {
+	flag := p.prefix + "auto-tls"
+	if p.Options.CertFile != "" {
+		flag = p.prefix + "cert-file"
+	} else if !p.Auto {
+		return nil
+	}
+	if slices.ContainsFunc(p.urls, address.Secure) {
+		return nil
+	}
+	problem := fmt.Sprintf("%s traffic is not encrypted despite --%s, because no %[1]s URL uses "+
+		"TLS: use https in --listen-%[1]s-urls", p.kind, flag)
+	isUsed := s.dialsTLS(p) || slices.ContainsFunc(p.metrics, address.Secure)
+	if isUsed || node.Started(vfs.Default, s.Server.DataDir) {
+		s.flags.Warn(problem)
+		return nil
+	}
+	return usage.Errorf("%s, or remove the setting", problem)
 }
 
 // dialsTLS reports whether a new member may verify a server with the CA of the port.

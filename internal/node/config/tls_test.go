@@ -65,6 +65,18 @@ func TestCertificateRestrictionsMustTakeEffect(t *testing.T) {
 		cases[peerFiles+flag] = "no peer URL uses TLS"
 		cases[started+flag] = "no peer URL uses TLS"
 	}
+	for _, flags := range []string{
+		"--cert-file=c --key-file=k", "--auto-tls", "--peer-cert-file=c --peer-key-file=k",
+		"--peer-auto-tls",
+	} {
+		cases[flags] = "is not encrypted"
+		cases[flags+" --join=https://h:1"] = ""
+		_, warnings, err := load(t, started+flags, "")
+		if err != nil || !strings.Contains(warnings, "is not encrypted") {
+			t.Errorf("%s with data: error %v, warnings %s", flags, err, warnings)
+		}
+	}
+	cases[metrics+"--auto-tls"] = ""
 	for args, want := range cases {
 		_, _, err := load(t, args, "")
 		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {

@@ -18,7 +18,9 @@ import (
 type unappliedSetting struct {
 	// flag is the flag that the value was meant for. It is nil if no flag has a similar name.
 	flag *Flag
-	text string
+	// related is the result of relatedProtection, if flag is nil.
+	related *Flag
+	text    string
 	// problem tells the operator where the setting is, and why it has no effect.
 	problem string
 	// key is set for an unknown key of the configuration file, and includes its block.
@@ -78,7 +80,7 @@ func (s *builder) checkUnapplied(matters func(unappliedSetting) bool) error {
 func (c *Config) losesProtection(u unappliedSetting) bool {
 	f := u.flag
 	if f == nil {
-		return securityWord.MatchString(u.key) && !isOff(u.text)
+		return (u.related != nil || securityWord.MatchString(u.key)) && !isOff(u.text)
 	}
 	used := c.Text(f.Name)
 	switch {
@@ -172,6 +174,21 @@ func intendedFlag(block, name string) *Flag {
 		}
 	}
 	return Lookup(candidates[similarName(name, keysOf(candidates))])
+}
+
+// relatedProtection returns the longest of Kvorum's own protections whose words all occur in an
+// unknown name, or nil. It finds invented names, such as archive-dir and read-only-console.
+func relatedProtection(name string) (related *Flag) {
+	isMissing := func(word string) bool { return !strings.Contains(name, word) }
+	for i := range table {
+		f := &table[i]
+		matches := f.Group == Own && f.isProtection() &&
+			!slices.ContainsFunc(strings.Split(f.Name, "-"), isMissing)
+		if matches && (related == nil || len(f.Name) > len(related.Name)) {
+			related = f
+		}
+	}
+	return related
 }
 
 // similarName returns the one of names that name is a misspelling of, or "".
