@@ -30,8 +30,11 @@ var emptyFlags = []string{
 // prefix, a value, or the arguments of another program.
 var emptyArguments = []string{
 	"get", "put", "del", "watch", "history", "export", "grant-permission", "revoke-permission",
-	"lock", "elect", "elector", "guard", "check",
+	"lock", "elect", "elector", "guard", "check", "config",
 }
+
+// runsProgram lists the commands that run the program after "--", but also work without one.
+var runsProgram = []string{"lock", "elect", "elector", "guard"}
 
 // pathFlags and pathArguments list the flags, and the commands' first arguments, that name a file
 // or a directory for which a standard stream is no substitute.
@@ -67,6 +70,9 @@ func checkInput(cmd *cobra.Command, line, args []string) error {
 func checkArguments(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 && args[0] == "-" && slices.Contains(pathArguments, cmd.Name()) {
 		return errNoStream(cmd.CommandPath())
+	}
+	if cmd.ArgsLenAtDash() == len(args) && slices.Contains(runsProgram, cmd.Name()) {
+		return usage.Errorf("COMMAND is missing after --: specify the program to run, or omit --")
 	}
 	if i := slices.Index(args, ""); i >= 0 && !slices.Contains(emptyArguments, cmd.Name()) {
 		return usage.Errorf("argument %d is empty: specify a value (see %s --help)", i+1,

@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -48,8 +49,9 @@ func TestOnlyListedCommandsAcceptAnEmptyArgument(t *testing.T) {
 			accepted = append(accepted, strings.TrimPrefix(cmd.CommandPath(), "kvorum "))
 		}
 	})
-	const want = "check,del,elect,elector,elector guard,get,history,lock,migrate check,put," +
-		"role get,role grant-permission,role revoke-permission,subtree export,user get,watch"
+	const want = "check,check config,del,elect,elector,elector guard,get,history,lock," +
+		"migrate check,put,role get,role grant-permission,role revoke-permission," +
+		"subtree export,user get,watch"
 	accepted = slices.DeleteFunc(accepted, func(path string) bool {
 		return strings.HasPrefix(path, "keys ") || strings.HasPrefix(path, "tools ")
 	})
@@ -60,6 +62,7 @@ func TestOnlyListedCommandsAcceptAnEmptyArgument(t *testing.T) {
 
 func TestAccidentalInputIsAUsageError(t *testing.T) {
 	t.Chdir(t.TempDir())
+	const deleteAll = `{"success":[{"request_delete_range":{"key":"AA==","range_end":"AA=="}}]}`
 	for _, c := range []struct{ line, stdin, want string }{
 		{"put k v --lease EMPTY", "", "--lease is empty"},
 		{"put k v --lease= --lease=7", "", "--lease is empty"},
@@ -76,6 +79,18 @@ func TestAccidentalInputIsAUsageError(t *testing.T) {
 		{"quota set --prefix= --max-keys=1", "", "pass --yes"},
 		{"txn", "then\ndel '' --prefix", "pass --yes"},
 		{"txn", "then\ndel a --range-end ''", "--range-end is empty"},
+		{"lock l --", "", "COMMAND is missing"},
+		{"elect e p --", "", "COMMAND is missing"},
+		{"elector --election e --", "", "COMMAND is missing"},
+		{"elector guard f 1 --", "", "COMMAND is missing"},
+		{"set-aside typo", "", "typo does not exist"},
+		{"role grant-permission r read b --range-end a", "", "the range is empty"},
+		{"del b --range-end a", "", "the range is empty"},
+		{"txn", "mod b = 0 --range-end a", "the range is empty"},
+		{`role grant-permission r read "\x00" --quoted --from-key`, "", "pass --yes"},
+		{`del "\x00" --quoted --from-key`, "", "pass --yes"},
+		{"txn --json", deleteAll, "pass --yes"},
+		{"txn --json", `{"failure": [{"request_txn": ` + deleteAll + `}]}`, "pass --yes"},
 		{"status --bundle -", "", `does not accept "-"`},
 		{"init - a=10.0.0.1", "", `does not accept "-"`},
 	} {
@@ -91,6 +106,20 @@ func TestAccidentalInputIsAUsageError(t *testing.T) {
 		status := Run(t.Context(), args, strings.NewReader(c.stdin), io.Discard, &errOut)
 		if status != usage.ExitStatus || !strings.Contains(errOut.String(), c.want) {
 			t.Errorf("%s: status %d: %s", c.line, status, errOut.String())
+		}
+	}
+}
+
+func TestSetAsideAcceptsTheMissingDirectoryOfARebuiltMachine(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("f", []byte("data-dir: data"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for dir, want := range map[string]int{"data": 0, "typo": usage.ExitStatus} {
+		var out strings.Builder
+		args := []string{"set-aside", dir, "--config-file=f"}
+		if status := Run(t.Context(), args, strings.NewReader(""), &out, &out); status != want {
+			t.Errorf("%s: status %d: %s", dir, status, out.String())
 		}
 	}
 }

@@ -383,19 +383,26 @@ granted.`,
 	)
 }
 
-// confirmAllKeys makes grant-permission require a confirmation for an empty key. It prompts before
-// it connects, as promptBeforeConnect does.
+// confirmAllKeys makes grant-permission require a confirmation for all keys. It prompts before it
+// connects, as promptBeforeConnect does.
 func confirmAllKeys(cmd *cobra.Command) *cobra.Command {
 	yes := cmd.Flags().Bool("yes", false,
 		"grant all keys without a confirmation prompt; required without a terminal")
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		isSet := func(name string) bool { return cmd.Flag(name).Value.String() == "true" }
-		isEmpty := args[2] == "" || (args[2] == `""` && isSet("quoted"))
-		if !isEmpty || (!isSet("prefix") && !isSet("from-key")) {
-			return nil
+		keys := kvtext.Range{
+			Prefix: isSet("prefix"), FromKey: isSet("from-key"), Quoted: isSet("quoted"),
+			End: cmd.Flag("range-end").Value.String(),
 		}
-		return cmdutil.Confirm(cmd, *yes,
-			"The key is empty, so this grants the role "+args[0]+" access to all keys.")
+		key, err := keys.Read(args[2])
+		if err != nil {
+			return err
+		}
+		start, end, err := keys.Bounds(key)
+		if err != nil || !kvtext.IsAllKeys(start, end) {
+			return err
+		}
+		return cmdutil.Confirm(cmd, *yes, "This grants the role "+args[0]+" access to all keys.")
 	}
 	return cmd
 }

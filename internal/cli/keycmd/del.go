@@ -70,8 +70,9 @@ func (c *delCommand) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	if key == "" {
-		warning := "The key is empty, so this deletes all keys in the cluster at " +
+	all := kvtext.IsAllKeys(start, end)
+	if all {
+		warning := "This deletes all keys in the cluster at " +
 			strings.Join(c.connect.List(), ",") + "."
 		if err := cmdutil.Confirm(cmd, c.yes, warning); err != nil {
 			return err
@@ -86,7 +87,7 @@ func (c *delCommand) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return fmt.Errorf("del %s: %w", terminal.Quote([]byte(key)), err)
 	}
-	if key == "" && resp.Deleted > 0 && !c.compact {
+	if all && resp.Deleted > 0 && !c.compact {
 		printUndo(cmd.ErrOrStderr(), &c.connect, "", resp.Header.Revision-1)
 	}
 	if c.output.JSON() {

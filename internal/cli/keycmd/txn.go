@@ -81,7 +81,7 @@ func (c *txnCommand) run(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return usage.Errorf("txn: %w", err)
 	}
-	if !c.asJSON && kvtext.DeletesAllKeys(req) { // in etcd's JSON, an empty key selects nothing
+	if kvtext.DeletesAllKeys(req) {
 		if err := cmdutil.Confirm(cmd, c.yes, kvtext.DeleteAllWarning); err != nil {
 			return err
 		}

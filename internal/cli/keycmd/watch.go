@@ -77,9 +77,6 @@ func (c *watchCommand) request(key string) (*pb.WatchCreateRequest, error) {
 		return nil, usage.Errorf("invalid --rev %d: must not be negative", c.rev)
 	case c.limit < 0:
 		return nil, usage.Errorf("invalid --limit %d: must not be negative", c.limit)
-	case c.keys.End != "" && c.keys.End <= key:
-		return nil, usage.Errorf("the range is empty: --range-end %s must sort after the key %s",
-			terminal.Quote([]byte(c.keys.End)), terminal.Quote([]byte(key)))
 	}
 	return &pb.WatchCreateRequest{
 		Key: start, RangeEnd: end, StartRevision: c.rev, PrevKv: c.prevKV,

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -98,11 +99,17 @@ func (r *Range) Bounds(key string) (start, end []byte, err error) {
 		return start, PrefixEnd(start), nil
 	case r.FromKey:
 		return start, []byte{0}, nil
+	case r.End != "" && r.End != "\x00" && r.End <= key:
+		return nil, nil, usage.Errorf("the range is empty: --range-end %s must sort after the "+
+			"key %s", terminal.Quote([]byte(r.End)), terminal.Quote(start))
 	case r.End != "":
 		return start, []byte(r.End), nil
 	}
 	return start, nil, nil
 }
+
+// IsAllKeys reports whether a key and a range end of the etcd API select every key.
+func IsAllKeys(start, end []byte) bool { return string(start) == "\x00" && string(end) == "\x00" }
 
 // PrefixEnd returns the smallest key that is greater than all keys with the given prefix, or "\0"
 // (no upper bound) if there is no such key.

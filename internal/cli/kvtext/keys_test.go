@@ -64,6 +64,7 @@ func TestBounds(t *testing.T) {
 		{Range{FromKey: true}, "k", "k", "\x00"},
 		{Range{FromKey: true}, "", "\x00", "\x00"},
 		{Range{End: "m"}, "k", "k", "m"},
+		{Range{End: "\x00"}, "k", "k", "\x00"},
 	} {
 		start, end, err := c.flags.Bounds(c.key)
 		if err != nil || string(start) != c.start || string(end) != c.end {

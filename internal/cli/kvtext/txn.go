@@ -52,16 +52,16 @@ func ParseTxn(text string) (*pb.TxnRequest, error) {
 }
 
 // DeleteAllWarning describes a transaction for which DeletesAllKeys is true.
-const DeleteAllWarning = "The transaction has a del with an empty key, which deletes all keys."
+const DeleteAllWarning = "The transaction deletes all keys."
 
-// DeletesAllKeys reports whether a branch of a transaction from ParseTxn deletes every key.
+// DeletesAllKeys reports whether a branch of a transaction or of a nested one deletes every key.
 func DeletesAllKeys(req *pb.TxnRequest) bool {
 	deletesAll := func(op *pb.RequestOp) bool {
 		del := op.GetRequestDeleteRange()
-		return string(del.GetKey()) == "\x00" && string(del.GetRangeEnd()) == "\x00"
+		return IsAllKeys(del.GetKey(), del.GetRangeEnd()) || DeletesAllKeys(op.GetRequestTxn())
 	}
-	return slices.ContainsFunc(req.Success, deletesAll) ||
-		slices.ContainsFunc(req.Failure, deletesAll)
+	return slices.ContainsFunc(req.GetSuccess(), deletesAll) ||
+		slices.ContainsFunc(req.GetFailure(), deletesAll)
 }
 
 // txnParser assigns each line to one of the three sections. If the first line is "if", "then" or
