@@ -125,8 +125,8 @@ func (in *Inspection) setMembers(t MemberTable) {
 }
 
 // InspectCorrupt is like Inspect for a corrupt database. It reads only the metadata or, if that is
-// corrupt, its copy, and sets Position, Members, Witness, Rehearsal and Revision. If the copy is
-// unreadable too, they describe an empty database at index 0. The result needs no Close.
+// corrupt, its copy, and sets Position, Members, Witness, Rehearsal, Catalog and Revision. If the
+// copy is unreadable too, they describe an empty database at index 0. The result needs no Close.
 func InspectCorrupt(opts Options) (*Inspection, error) {
 	opts = opts.withDefaults()
 	opts.salvaging = true
@@ -140,6 +140,16 @@ func InspectCorrupt(opts Options) (*Inspection, error) {
 		return nil, databaseErr // the database may be intact, and newer than its copy
 	}
 	if err := in.loadFromCopy(opts); err != nil {
+		return nil, err
+	}
+	return in, nil
+}
+
+// InspectCopy is like InspectCorrupt, but reads only the copy of the metadata, which includes
+// changes that have not been flushed. The database may be open.
+func InspectCopy(opts Options) (*Inspection, error) {
+	in := new(Inspection)
+	if err := in.loadFromCopy(opts.withDefaults()); err != nil {
 		return nil, err
 	}
 	return in, nil
@@ -179,6 +189,7 @@ func (in *Inspection) loadMetadata(db pebbledb.DB) (err error) {
 		return err
 	}
 	in.setMembers(g.tables().members.load())
+	in.Catalog = g.tables().catalog.load()
 	in.Revision, err = mvcc.Newest(db.Reader)
 	return err
 }

@@ -19,11 +19,13 @@ import (
 // only warns of the access that the database reopens.
 func (j *Job) keepAccess(l *Loaded, evidence []laterAuth) error {
 	restored := l.Store.Auth().Table()
+	evidence, unproven := l.ancestry().classify(evidence, l.Store.Revision())
 	// All members of a new cluster must begin with the same users, so only a member without peers
 	// can take them from its own disk.
 	shared := laterAuth{Table: restored, reached: l.Store.Revision()}
 	if l.Outside.Auth.Enabled {
 		shared = laterAuth{Table: l.Outside.Auth, reached: l.Outside.Revision}
+		shared.path = j.Source.String()
 	}
 	shared = shared.latest(evidence, func(e laterAuth) bool { return !e.isLocal })
 	latest := shared.latest(evidence, func(e laterAuth) bool { return e.isLocal })
@@ -41,6 +43,15 @@ func (j *Job) keepAccess(l *Loaded, evidence []laterAuth) error {
 			"--revive-revoked-access, and check the users and roles before you admit clients",
 			textutil.OneLine(l.outsideErr.Error()))
 	}
+	for _, other := range unproven {
+		changes := reopenedAccess(latest.Table, other.Table)
+		if len(changes) > 0 && other.isAfter(latest) {
+			return usage.Errorf("%s has other users or roles than the backup, and may or may not "+
+				"be a later state of the same cluster. To use those of the backup, run the restore "+
+				"command with --revive-revoked-access. If it is the same cluster, repeat %s before "+
+				"you admit clients", other.path, strings.Join(changes, " and "))
+		}
+	}
 	if j.HasPeers {
 		if changes := reopenedAccess(shared.Table, latest.Table); len(changes) > 0 {
 			return usage.Errorf("the backup lacks %s, which only %s has a record of. To keep the "+
@@ -54,7 +65,7 @@ func (j *Job) keepAccess(l *Loaded, evidence []laterAuth) error {
 	if isSameAccess(restored, latest.Table) {
 		return nil
 	}
-	j.Plan.Stores[0].KeepsLaterAccess = true
+	j.Plan.Stores[0].AccessSource = latest.path
 	return l.Store.ReplaceAuth(latest.Table)
 }
 

@@ -138,3 +138,50 @@ func TestRestoreStopsIfTheLatestAccessIsUnreadable(t *testing.T) {
 		}
 	})
 }
+
+func TestUsersComeOnlyFromTheSameCluster(t *testing.T) {
+	// cluster returns a member whose root has a password hash, and that has had some more changes.
+	cluster := func(fs vfs.FS, dir string, id uint64, hash string, more ...proto.Message) Directory {
+		m := &testMember{t: t, Member: Member{
+			DataDir: dir, Name: "a", Members: founders[:1], Continues: id, Store: options(fs, dir),
+			SegmentBytes: 64 << 10,
+		}}
+		plan := NewPlan()
+		plan.Rehearsal = dir == "rehearsal"
+		must(t, m.Create(t.Context(), &Job{Plan: plan, Source: Directory{Path: "data"}}))
+		m.open()
+		m.write(&pb.AuthUserAddRequest{Name: "root", HashedPassword: hash},
+			&pb.AuthUserAddRequest{Name: "bob"}, enableAuth[1])
+		m.write(append(more, put("k", "v"), enableAuth[2])...)
+		must(t, m.close())
+		return Directory{Path: dir}
+	}
+	empty := bootstrap(t)
+	must(t, empty.close())
+	fs, revoke := empty.Store.FS, &pb.AuthUserDeleteRequest{Name: "bob"}
+	backup, unchanged := cluster(fs, "backup", 1, "c2FsdDE="), cluster(fs, "old", 1, "c2FsdDE=")
+	restored := cluster(fs, "restored", 2, "c2FsdDE=", revoke)
+	for name, c := range map[string]struct {
+		kept   []Directory
+		source string
+		fails  bool
+	}{
+		"same cluster": {[]Directory{cluster(fs, "own", 1, "c2FsdDE=", revoke)}, "own", false},
+		"unrelated":    {[]Directory{cluster(fs, "other", 2, "c2FsdDI=", revoke)}, "", false},
+		"same flags":   {[]Directory{cluster(fs, "twin", 1, "c2FsdDI=", revoke)}, "", true},
+		"rehearsal":    {[]Directory{cluster(fs, "rehearsal", 1, "c2FsdDE=", revoke)}, "", false},
+		"replacement":  {[]Directory{unchanged, restored}, "restored", false},
+		"clone":        {[]Directory{restored}, "", true},
+	} {
+		j := &Job{Plan: NewPlan(), Source: backup}
+		for _, kept := range c.kept {
+			j.Later = append(j.Later, Candidate{kept})
+		}
+		opts := options(fs, "new "+name)
+		must(t, fs.MkdirAll(opts.Dir, 0o700))
+		err := j.DryRun(t.Context(), opts)
+		if got := j.Plan.Stores[0].AccessSource; got != c.source || (err != nil) != c.fails {
+			t.Errorf("%s: users from %q, %v", name, got, err)
+		}
+	}
+}

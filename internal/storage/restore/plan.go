@@ -72,8 +72,8 @@ type Store struct {
 	NextRevision int64     `json:"next_revision,omitempty"`
 	// Contents is nil until the source has been read.
 	Contents *Contents `json:"contents,omitempty"`
-	// KeepsLaterAccess is set if the users and roles are later ones than those of the source.
-	KeepsLaterAccess bool `json:"keeps_later_access,omitempty"`
+	// AccessSource is the location of the users and roles, if they are later than the restore point.
+	AccessSource string `json:"access_source,omitempty"`
 	// Salvaged is set together with Contents if the source is a Salvage.
 	Salvaged *Salvaged `json:"salvaged,omitempty"`
 
@@ -219,9 +219,10 @@ func (p *Plan) Print(out io.Writer) {
 	}
 	for _, s := range p.Stores {
 		s.Salvaged.Print(out, s.Name)
-		if s.KeepsLaterAccess {
+		if s.AccessSource != "" {
 			fmt.Fprintf(out, "- %s: the latest users and roles are kept, with authentication on. "+
-				"To restore those of the backup, pass --revive-revoked-access.\n", s.Name)
+				"They come from %s. To restore those of the backup, pass "+
+				"--revive-revoked-access.\n", s.Name, s.AccessSource)
 		}
 	}
 	for _, loss := range p.Losses {

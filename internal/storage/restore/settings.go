@@ -45,6 +45,8 @@ type Evidence interface {
 // laterAuth holds the last users and roles of some Evidence.
 type laterAuth struct {
 	auth.Table
+	ancestry
+	isCandidate bool
 	// isLocal is set for a Directory, which the other members of a new cluster cannot see.
 	isLocal     bool
 	reached     int64             // a revision that the keys have reached, or 0 if it is unknown
@@ -63,6 +65,13 @@ func (d Directory) latestAuth(_ context.Context, opts store.Options) (laterAuth,
 		err = nil
 	}
 	found := laterAuth{Table: table, isLocal: true, path: d.Path}
+	// Without these, a Candidate has fewer proofs of its ancestry.
+	id, _ := datadir.ReadIdentity(opts.FS, d.Path)
+	found.cluster = id.Cluster
+	if in, err := store.InspectCopy(store.Options{FS: opts.FS, Dir: opts.Dir}); err == nil {
+		found.isRehearsal = in.Rehearsal
+		found.add(table, in.Members, in.Catalog.Records)
+	}
 	if in, err := store.InspectCorrupt(store.Options{FS: opts.FS, Dir: opts.Dir}); err == nil {
 		if !d.isUnused(opts.FS, in.Position) {
 			found.reached = in.Revision
@@ -105,17 +114,20 @@ func (a *Archive) latestAuth(ctx context.Context, opts store.Options) (laterAuth
 		end = s.end
 	}
 	settings, err := a.settingsAt(ctx, opts, end)
-	return laterAuth{
+	found := laterAuth{
 		Table: settings.Auth, reached: settings.Revision, highest: s.Highest.Revision,
-		catalog: settings.Catalog, revocations: settings.Revocations,
-	}, err
+		catalog: settings.Catalog, revocations: settings.Revocations, path: a.String(),
+	}
+	found.cluster = settings.Witness.Cluster
+	found.add(settings.Auth, nil, settings.Catalog)
+	return found, err
 }
 
 // CompareWithKept adds the data that was moved aside in a data directory to j.Later.
 func (j *Job) CompareWithKept(fs vfs.FS, dataDir string) {
 	all, _ := datadir.ListKept(fs, dataDir, "") // the job reports an unusable directory
 	for _, kept := range all {
-		j.Later = append(j.Later, Directory{Path: kept.Paths[0]})
+		j.Later = append(j.Later, Candidate{Directory{Path: kept.Paths[0]}})
 	}
 }
 
