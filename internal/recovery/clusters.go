@@ -230,9 +230,13 @@ func (c Clusters) distribute(
 	ctx context.Context, e *logical.Entry, tenant logical.Tenant, job *restore.Job,
 ) {
 	job.Highest.Raise(restore.Highest{Revision: tenant.RevisionFloor()})
-	if kept := datadir.LastSetAside(vfs.Default, c.Member.DataDir); kept != "" {
-		if dir, _ := tenant[0].MemberDir(vfs.Default, kept); dir != "" {
-			job.Later = append(job.Later, restore.Directory{Path: dir})
+	// The last data that was set aside may be the result of a mistaken restore.
+	all, _ := datadir.ListKept(vfs.Default, c.Member.DataDir, "") // withKept reports the error
+	for _, kept := range all {
+		for _, cluster := range tenant {
+			if dir, _ := cluster.MemberDir(vfs.Default, kept.Paths[0]); dir != "" {
+				job.Later = append(job.Later, restore.Directory{Path: dir})
+			}
 		}
 	}
 	for _, name := range e.Machines {

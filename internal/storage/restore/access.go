@@ -20,6 +20,11 @@ import (
 func (j *Job) keepAccess(l *Loaded, evidence []laterAuth) error {
 	restored := l.Store.Auth().Table()
 	evidence, unproven := l.ancestry().classify(evidence, l.Store.Revision())
+	// A cluster that was restored with j.ReviveAccess is later than the one that revoked the access,
+	// but only has the backup's users again.
+	evidence = slices.DeleteFunc(evidence, func(e laterAuth) bool {
+		return e.Revision == restored.Revision && isSameAccess(restored, e.Table)
+	})
 	// All members of a new cluster must begin with the same users, so only a member without peers
 	// can take them from its own disk.
 	shared := laterAuth{Table: restored, reached: l.Store.Revision()}

@@ -1,0 +1,56 @@
+package main
+
+import (
+	"path/filepath"
+	"testing"
+)
+
+const asRoot, asBob = "--user=root:secret", "--user=bob:b"
+
+// addBob adds an administrator to a cluster that has authentication enabled.
+func addBob(t *testing.T, s *served) {
+	t.Helper()
+	expect(t, 0, s.command("user", "add", "bob:b", asRoot))
+	expect(t, 0, s.command("user", "grant-role", "bob", "root", asRoot))
+}
+
+// startShop starts a root and a logical cluster, both with the users root and bob.
+func startShop(t *testing.T, dir string, flags ...string) (root, shop *served, peer string) {
+	t.Helper()
+	root, peer = newMember(t, dir, "a", flags...)
+	root.start(t)
+	shop = createTenant(t, root, "shop")
+	for _, s := range []*served{shop, root} {
+		expect(t, 0, s.command("user", "add", "root:secret"))
+		expect(t, 0, s.command("user", "grant-role", "root", "root"))
+		expect(t, 0, s.command("auth", "enable"))
+		addBob(t, s)
+	}
+	return root, shop, peer
+}
+
+func TestRepeatedRestoreUndoesARevival(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	root, shop, peer := startShop(t, dir)
+	set := filepath.Join(dir, "set")
+	expect(t, 0, root.command("snapshot", "save", "--all", set, asRoot))
+	expect(t, 0, shop.command("user", "delete", "bob", asRoot))
+	expect(t, 0, root.command("user", "delete", "bob", asRoot))
+	restore := func(status int, flags ...string) {
+		t.Helper()
+		root.halt()
+		expect(t, 0, []string{"set-aside", filepath.Join(dir, "a"), "--all"})
+		expect(t, 0, append([]string{
+			"snapshot", "restore", set, root.args[1], root.args[2], "--initial-cluster=a=" + peer,
+		}, flags...))
+		root.start(t)
+		eventually(t, shop.command("get", "owner", asRoot), "shop")
+		expect(t, status, shop.command("get", "owner", asBob))
+		expect(t, status, root.command("user", "list", asBob))
+	}
+	restore(0, "--revive-revoked-access")
+	restore(1)
+}
