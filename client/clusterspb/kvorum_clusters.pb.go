@@ -143,9 +143,12 @@ type ClusterCreateRequest struct {
 	DryRun *ClusterSettings `protobuf:"bytes,9,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// Unless empty, authentication is enabled with this password for the user root before the first
 	// client is admitted. It requires feature level 3. Release 0.3.0 ignores it.
-	RootPassword  string `protobuf:"bytes,10,opt,name=root_password,json=rootPassword,proto3" json:"root_password,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	RootPassword string `protobuf:"bytes,10,opt,name=root_password,json=rootPassword,proto3" json:"root_password,omitempty"`
+	// Restores the snapshot's users, roles and authentication state, instead of keeping the latest
+	// ones of its cluster. Releases up to 0.7.0 always do.
+	ReviveRevokedAccess bool `protobuf:"varint,11,opt,name=revive_revoked_access,json=reviveRevokedAccess,proto3" json:"revive_revoked_access,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *ClusterCreateRequest) Reset() {
@@ -246,6 +249,13 @@ func (x *ClusterCreateRequest) GetRootPassword() string {
 		return x.RootPassword
 	}
 	return ""
+}
+
+func (x *ClusterCreateRequest) GetReviveRevokedAccess() bool {
+	if x != nil {
+		return x.ReviveRevokedAccess
+	}
+	return false
 }
 
 type ClusterRestorePoint struct {
@@ -1723,7 +1733,7 @@ const file_kvorum_clusters_proto_rawDesc = "" +
 	"\vquota_bytes\x18\x05 \x01(\x03R\n" +
 	"quotaBytes\x12-\n" +
 	"\x12compaction_seconds\x18\x06 \x01(\x03R\x11compactionSeconds\x12\x1c\n" +
-	"\tautopilot\x18\a \x01(\bR\tautopilot\"\xaa\x03\n" +
+	"\tautopilot\x18\a \x01(\bR\tautopilot\"\xde\x03\n" +
 	"\x14ClusterCreateRequest\x126\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1a.kvorum.v1.ClusterSettingsR\bsettings\x12\x1a\n" +
 	"\bmachines\x18\x02 \x03(\tR\bmachines\x12\x1a\n" +
@@ -1735,7 +1745,8 @@ const file_kvorum_clusters_proto_rawDesc = "" +
 	"\bsnapshot\x18\b \x01(\fR\bsnapshot\x123\n" +
 	"\adry_run\x18\t \x01(\v2\x1a.kvorum.v1.ClusterSettingsR\x06dryRun\x12#\n" +
 	"\rroot_password\x18\n" +
-	" \x01(\tR\frootPassword\"\xb9\x01\n" +
+	" \x01(\tR\frootPassword\x122\n" +
+	"\x15revive_revoked_access\x18\v \x01(\bR\x13reviveRevokedAccess\"\xb9\x01\n" +
 	"\x13ClusterRestorePoint\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x1d\n" +

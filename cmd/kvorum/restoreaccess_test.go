@@ -2,6 +2,7 @@ package main
 
 import (
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -53,4 +54,34 @@ func TestRepeatedRestoreUndoesARevival(t *testing.T) {
 	}
 	restore(0, "--revive-revoked-access")
 	restore(1)
+}
+
+func TestCreateFromSnapshotKeepsTheLatestUsers(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	for _, hasArchive := range []bool{false, true} {
+		dir := t.TempDir()
+		var flags []string
+		if hasArchive {
+			flags = []string{"--archive=" + filepath.Join(dir, "archive")}
+		}
+		root, shop, _ := startShop(t, dir, flags...)
+		file := filepath.Join(dir, "shop.db")
+		expect(t, 0, root.command("snapshot", "save", "--cluster=shop", file, asRoot))
+		expect(t, 0, shop.command("user", "delete", "bob", asRoot))
+		_, port, _ := strings.Cut(shop.client, ":")
+		recreate := func(status int, flags ...string) {
+			t.Helper()
+			expect(t, 0, root.command("cluster", "delete", "shop", asRoot))
+			expect(t, 0, append(root.command("cluster", "create", "shop", "--port="+port,
+				"--from-snapshot="+file, asRoot), flags...))
+			expect(t, 0, shop.command("get", "owner", asRoot), "shop")
+			expect(t, status, shop.command("get", "owner", asBob))
+		}
+		recreate(1)
+		recreate(0, "--revive-revoked-access")
+		recreate(1)
+		root.halt()
+	}
 }

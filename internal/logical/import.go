@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/diskspace"
@@ -191,12 +192,24 @@ func (c *creation) importSnapshot(ctx context.Context, cfg server.Config, path s
 	if err := c.receive(cfg.FS, path); err != nil {
 		return err
 	}
-	result, err := c.run(ctx, cfg, &restore.Job{
-		Revisions: restore.Revisions{Exact: true, Bump: req.BumpRevision},
-		Source: &etcdmigrate.SnapshotFile{
-			FS: cfg.FS, Path: path, SkipHash: req.SkipHashCheck, Show: c.show,
-		},
-	})
+	file := &etcdmigrate.SnapshotFile{
+		FS: cfg.FS, Path: path, SkipHash: req.SkipHashCheck, Show: c.show,
+	}
+	job := &restore.Job{
+		Source: file, Revisions: restore.Revisions{Exact: true, Bump: req.BumpRevision},
+		ReviveAccess: req.ReviveRevokedAccess,
+	}
+	var result *restore.Store
+	id, err := file.Cluster(ctx)
+	if err == nil {
+		err = c.findLaterAccess(ctx, job, id)
+	}
+	if err == nil {
+		result, err = c.run(ctx, cfg, job)
+	}
+	if errors.As(err, new(datadir.Declined)) {
+		return rejected("%v", err)
+	}
 	for _, bad := range []error{etcdsnap.ErrDamaged, etcdsnap.ErrNoHash, etcdsnap.ErrNotSnapshot} {
 		if errors.Is(err, bad) {
 			return invalid("%s", strings.ReplaceAll(err.Error(), path, "the snapshot"))

@@ -95,11 +95,14 @@ background, provided that its data has arrived. "kvorum cluster list" shows the 
 func (c *clusterCreateCommand) readFlags(cmd *cobra.Command, name string) (err error) {
 	for _, pair := range [][2]string{
 		{"at", "from-archive"}, {"rev", "from-archive"}, {"bump-revision", "from-snapshot"},
-		{"skip-hash-check", "from-snapshot"}, {"revive-revoked-access", "from-archive"},
+		{"skip-hash-check", "from-snapshot"},
 	} {
 		if cmd.Flags().Changed(pair[0]) && !cmd.Flags().Changed(pair[1]) {
 			return usage.Errorf("--%s requires --%s", pair[0], pair[1])
 		}
+	}
+	if c.reviveAccess && c.snapshot == "" && c.restore == "" {
+		return usage.Errorf("--revive-revoked-access requires --from-snapshot or --from-archive")
 	}
 	if c.snapshot != "" && c.restore != "" {
 		return usage.Errorf("--from-snapshot and --from-archive are mutually exclusive: specify " +
@@ -112,7 +115,7 @@ func (c *clusterCreateCommand) readFlags(cmd *cobra.Command, name string) (err e
 	s := c.req.Settings
 	s.Name, s.QuotaBytes = name, space.GetQuotaBytes()
 	s.CompactionSeconds, s.Autopilot = space.GetCompactionSeconds(), space.GetAutopilot()
-	c.req.SkipHashCheck = *c.skipHash
+	c.req.SkipHashCheck, c.req.ReviveRevokedAccess = *c.skipHash, c.reviveAccess
 	return c.readCommonFlags(cmd, name)
 }
 

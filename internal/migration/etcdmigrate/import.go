@@ -75,6 +75,16 @@ func (f *SnapshotFile) Describe(ctx context.Context) (e restore.Extent, err erro
 	return e, err
 }
 
+// Cluster returns the ID of the snapshot's cluster, or 0 if the snapshot has none.
+func (f *SnapshotFile) Cluster(ctx context.Context) (id uint64, err error) {
+	err = f.read(ctx, func(r *etcdsnap.Reader) error {
+		features, err := r.Features()
+		id = features.Cluster
+		return err
+	})
+	return id, err
+}
+
 // Load implements restore.Source.
 func (f *SnapshotFile) Load(ctx context.Context, opts store.Options) (*restore.Loaded, error) {
 	var features etcdsnap.Features

@@ -36,7 +36,7 @@ func settingsOf(s *store.Store, cluster uint64) Settings {
 	}
 }
 
-// Evidence is a Directory or an Archive that a job only compares with its source.
+// Evidence is a copy of a store that a job only compares with its source.
 type Evidence interface {
 	// latestAuth may create a temporary database in opts.Dir.
 	latestAuth(ctx context.Context, opts store.Options) (laterAuth, error)
@@ -58,13 +58,20 @@ type laterAuth struct {
 	path       string
 }
 
-func (d Directory) latestAuth(_ context.Context, opts store.Options) (laterAuth, error) {
+// MetadataCopy is the Evidence in the data directory of a member that may be running.
+type MetadataCopy struct {
+	Path string
+	// Revision is one that the member's cluster has reached, or 0 if it is unknown.
+	Revision int64
+}
+
+func (d MetadataCopy) latestAuth(_ context.Context, opts store.Options) (laterAuth, error) {
 	opts.Dir = datadir.StatePath(opts.FS, d.Path)
 	table, err := store.ReadAuthCopy(opts)
 	if errors.Is(err, os.ErrNotExist) { // no member of release 0.4.0 or later has run on it
 		err = nil
 	}
-	found := laterAuth{Table: table, isLocal: true, path: d.Path}
+	found := laterAuth{Table: table, isLocal: true, path: d.Path, reached: d.Revision}
 	// Without these, a Candidate has fewer proofs of its ancestry.
 	id, _ := datadir.ReadIdentity(opts.FS, d.Path)
 	found.cluster = id.Cluster
@@ -72,6 +79,12 @@ func (d Directory) latestAuth(_ context.Context, opts store.Options) (laterAuth,
 		found.isRehearsal = in.Rehearsal
 		found.add(table, in.Members, in.Catalog.Records)
 	}
+	return found, err
+}
+
+func (d Directory) latestAuth(ctx context.Context, opts store.Options) (laterAuth, error) {
+	found, err := MetadataCopy{Path: d.Path}.latestAuth(ctx, opts)
+	opts.Dir = datadir.StatePath(opts.FS, d.Path)
 	if in, err := store.InspectCorrupt(store.Options{FS: opts.FS, Dir: opts.Dir}); err == nil {
 		if !d.isUnused(opts.FS, in.Position) {
 			found.reached = in.Revision
