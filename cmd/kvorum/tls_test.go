@@ -216,7 +216,11 @@ func TestTLSFlagsAreChecked(t *testing.T) {
 		},
 		{"--tls-min-version=TLS1.3 --cipher-suites=TLS_AES_128_GCM_SHA256", "only TLS1.3"},
 		{"--tls-min-version=TLS1.3 --tls-max-version=TLS1.2", "is greater than max version"},
-		{"--auto-tls --self-signed-cert-validity=0", "must be from 1 to"},
+		{"--auto-tls", "client traffic is not encrypted"},
+		{
+			"--listen-client-urls=https://127.0.0.1:1 --auto-tls --self-signed-cert-validity=0",
+			"must be from 1 to",
+		},
 	} {
 		t.Chdir(t.TempDir())
 		args := append([]string{

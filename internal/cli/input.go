@@ -30,10 +30,11 @@ var emptyFlags = []string{
 // prefix, a value, or the arguments of another program.
 var emptyArguments = []string{
 	"get", "put", "del", "watch", "history", "export", "grant-permission", "revoke-permission",
-	"lock", "elect", "elector", "guard", "check", "config",
+	"check", "config",
 }
 
-// runsProgram lists the commands that run the program after "--", but also work without one.
+// runsProgram lists the commands that run the program after "--", but also work without one. They
+// also check empty arguments themselves.
 var runsProgram = []string{"lock", "elect", "elector", "guard"}
 
 // pathFlags and pathArguments list the flags, and the commands' first arguments, that name a file
@@ -71,8 +72,8 @@ func checkArguments(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 && args[0] == "-" && slices.Contains(pathArguments, cmd.Name()) {
 		return errNoStream(cmd.CommandPath())
 	}
-	if cmd.ArgsLenAtDash() == len(args) && slices.Contains(runsProgram, cmd.Name()) {
-		return usage.Errorf("COMMAND is missing after --: specify the program to run, or omit --")
+	if slices.Contains(runsProgram, cmd.Name()) {
+		return flagcheck.CommandAfterDash(cmd.Flags())
 	}
 	if i := slices.Index(args, ""); i >= 0 && !slices.Contains(emptyArguments, cmd.Name()) {
 		return usage.Errorf("argument %d is empty: specify a value (see %s --help)", i+1,

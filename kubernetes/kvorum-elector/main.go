@@ -73,7 +73,9 @@ func run(args []string) error {
 		}
 		return usage.Errorf("%w (--help lists the flags)", err)
 	}
-	if err := cmp.Or(f.Check(), flagcheck.Each(set, args, flagcheck.NotEmpty)); err != nil {
+	err := cmp.Or(f.Check(), flagcheck.Each(set, args, flagcheck.NotEmpty),
+		flagcheck.CommandAfterDash(set))
+	if err != nil {
 		return err
 	}
 	where, err := f.newBackend()

@@ -24,3 +24,12 @@ func NotEmpty(flag *pflag.Flag, value string) error {
 	}
 	return nil
 }
+
+// CommandAfterDash returns an error if the parsed line ends with "--", as it does if the variable
+// with the command is unset.
+func CommandAfterDash(set *pflag.FlagSet) error {
+	if set.ArgsLenAtDash() != set.NArg() {
+		return nil
+	}
+	return usage.Errorf("COMMAND is missing after --: specify the program to run, or omit --")
+}
