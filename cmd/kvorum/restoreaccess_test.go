@@ -40,20 +40,20 @@ func TestRepeatedRestoreUndoesARevival(t *testing.T) {
 	expect(t, 0, root.command("snapshot", "save", "--all", set, asRoot))
 	expect(t, 0, shop.command("user", "delete", "bob", asRoot))
 	expect(t, 0, root.command("user", "delete", "bob", asRoot))
-	restore := func(status int, flags ...string) {
+	restore := func(status int, output string, flags ...string) {
 		t.Helper()
 		root.halt()
 		expect(t, 0, []string{"set-aside", filepath.Join(dir, "a"), "--all"})
 		expect(t, 0, append([]string{
 			"snapshot", "restore", set, root.args[1], root.args[2], "--initial-cluster=a=" + peer,
-		}, flags...))
+		}, flags...), output)
 		root.start(t)
 		eventually(t, shop.command("get", "owner", asRoot), "shop")
 		expect(t, status, shop.command("get", "owner", asBob))
 		expect(t, status, root.command("user", "list", asBob))
 	}
-	restore(0, "--revive-revoked-access")
-	restore(1)
+	restore(0, "the restore undoes", "--revive-revoked-access")
+	restore(1, "shop keeps its latest users")
 }
 
 func TestCreateFromSnapshotKeepsTheLatestUsers(t *testing.T) {

@@ -241,6 +241,13 @@ func (r *RestoreRun) report(result any, summary string) error {
 	if n := len(plan.Names(restore.Restore)); n > 0 {
 		summary += fmt.Sprintf("restored %s\n", textutil.Pluralize(n, "logical cluster"))
 	}
+	// The plan was printed before the backups of the logical clusters were read.
+	for _, s := range plan.Stores[1:] {
+		if s.Action == restore.Restore && s.AccessSource != "" {
+			summary += fmt.Sprintf("%s keeps its latest users and roles, from %s\n", s.Name,
+				s.AccessSource)
+		}
+	}
 	if !r.DryRun {
 		fmt.Fprint(out, summary)
 	}

@@ -53,8 +53,8 @@ func (j *Job) keepAccess(l *Loaded, evidence []laterAuth) error {
 		if len(changes) > 0 && other.isAfter(latest) {
 			return usage.Errorf("%s has other users or roles than the backup, and may or may not "+
 				"be a later state of the same cluster. To use those of the backup, run the restore "+
-				"command with --revive-revoked-access. If it is the same cluster, repeat %s before "+
-				"you admit clients", other.path, strings.Join(changes, " and "))
+				"command with --revive-revoked-access. If it is the same cluster, that undoes %s: "+
+				"repeat it before you admit clients", other.path, strings.Join(changes, " and "))
 		}
 	}
 	if j.HasPeers {
