@@ -54,13 +54,14 @@ func (s *Server) prepareForceNewCluster(have *datadir.Identity) (*replica.Alone,
 			others = append(others, fmt.Sprintf("%s (%s)", m.ID, m.Name))
 		}
 	}
+	// The Raft log may have voters that the table lacks, so the revision may rise in any case.
+	have.Forced = true
 	note := func() error {
 		log.Warn("UNSAFE: --force-new-cluster is removing all other members; writes that this "+
 			"member has not received are lost", "member-id", s.Local.ID().String(),
 			"applied-index", uint64(s.store.Position().Index),
 			"left-behind", strings.Join(others, ", "))
 		have.ForceNew = datadir.ForceNewStarted
-		have.Forced = have.Forced || len(others) > 0
 		return s.dir.Write(*have)
 	}
 	lineage := newDiskID()

@@ -49,7 +49,7 @@ type Identity struct {
 	Removed bool
 	// ForceNew records the progress of --force-new-cluster. A start without that flag clears it.
 	ForceNew ForceNewPhase
-	// Forced is set once --force-new-cluster has removed members. The whole Raft log can then not
+	// Forced is set once --force-new-cluster has been applied. The whole Raft log can then not
 	// replace the database, because it has no record of the jump of the revision.
 	Forced bool
 	// InitialState describes the data with which the member bootstrapped, in a form that the caller
