@@ -20,8 +20,8 @@ import (
 func (j *Job) keepAccess(l *Loaded, evidence []laterAuth) error {
 	restored := l.Store.Auth().Table()
 	evidence, unproven := l.ancestry().classify(evidence, l.Store.Revision())
-	// A cluster that was restored with j.ReviveAccess is later than the one that revoked the access,
-	// but only has the backup's users again.
+	// A cluster that was restored with j.ReviveAccess is later than the one that revoked the
+	// access, but only has the backup's users again.
 	evidence = slices.DeleteFunc(evidence, func(e laterAuth) bool {
 		return e.Revision == restored.Revision && isSameAccess(restored, e.Table)
 	})
@@ -52,9 +52,10 @@ func (j *Job) keepAccess(l *Loaded, evidence []laterAuth) error {
 		changes := reopenedAccess(latest.Table, other.Table)
 		if len(changes) > 0 && other.isAfter(latest) {
 			return usage.Errorf("%s has other users or roles than the backup, and may or may not "+
-				"be a later state of the same cluster. To use those of the backup, run the restore "+
-				"command with --revive-revoked-access. If it is the same cluster, that undoes %s: "+
-				"repeat it before you admit clients", other.path, strings.Join(changes, " and "))
+				"be a later state of the same cluster. To use those of the backup, run the "+
+				"restore command with --revive-revoked-access. If it is the same cluster, that "+
+				"undoes %s: repeat it before you admit clients", other.path,
+				strings.Join(changes, " and "))
 		}
 	}
 	if j.HasPeers {

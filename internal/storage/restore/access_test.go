@@ -140,8 +140,10 @@ func TestRestoreStopsIfTheLatestAccessIsUnreadable(t *testing.T) {
 }
 
 func TestUsersComeOnlyFromTheSameCluster(t *testing.T) {
-	// cluster returns a member whose root has a password hash, and that has had some more changes.
-	cluster := func(fs vfs.FS, dir string, id uint64, hash string, more ...proto.Message) Directory {
+	// cluster returns a member whose root has a password hash, after some more changes.
+	cluster := func(
+		fs vfs.FS, dir string, id uint64, hash string, more ...proto.Message,
+	) Directory {
 		m := &testMember{t: t, Member: Member{
 			DataDir: dir, Name: "a", Members: founders[:1], Continues: id, Store: options(fs, dir),
 			SegmentBytes: 64 << 10,

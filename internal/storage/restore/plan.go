@@ -72,7 +72,7 @@ type Store struct {
 	NextRevision int64     `json:"next_revision,omitempty"`
 	// Contents is nil until the source has been read.
 	Contents *Contents `json:"contents,omitempty"`
-	// AccessSource is the location of the users and roles, if they are later than the restore point.
+	// AccessSource is the location of the users and roles, if later ones are kept.
 	AccessSource string `json:"access_source,omitempty"`
 	// Salvaged is set together with Contents if the source is a Salvage.
 	Salvaged *Salvaged `json:"salvaged,omitempty"`
