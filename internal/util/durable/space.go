@@ -17,5 +17,9 @@ func DiskUsage(fs vfs.FS, path string) (vfs.DiskUsage, error) {
 	if usage.TotalBytes == 0 && usage.AvailBytes == 0 {
 		return usage, fmt.Errorf("the file system of %s reports no size", path)
 	}
+	freeBytes := privilegedFreeBytes(path, usage)
+	if freeBytes > usage.AvailBytes && vfs.Root(fs) == vfs.Default {
+		usage.AvailBytes = freeBytes
+	}
 	return usage, nil
 }
