@@ -60,11 +60,13 @@ func TestJobWithoutAnEstimateTakesHalfOfTheSpace(t *testing.T) {
 func TestOnlyTheMembersDiskHasAReserve(t *testing.T) {
 	fs := diskWith(10 << 20)
 	fs.usage["same"] = fs.usage["data"]
-	fs.usage["smaller"] = vfs.DiskUsage{AvailBytes: 10 << 20, TotalBytes: 1 << 30}
+	// A dataset of the same ZFS pool reports another size.
+	fs.usage["dataset"] = vfs.DiskUsage{AvailBytes: 10 << 20, TotalBytes: 1 << 30}
 	fs.usage["emptier"] = vfs.DiskUsage{AvailBytes: 1 << 30, TotalBytes: 1 << 40}
 	ctx := WithMemberDir(t.Context(), fs, "data")
-	for _, dir := range []string{"same", "smaller", "emptier", "unknown"} {
-		if err := CheckShared(ctx, dir, 8<<20, 0); IsInsufficient(err) != (dir == "same") {
+	for _, dir := range []string{"same", "dataset", "emptier", "unknown"} {
+		isShared := dir == "same" || dir == "dataset"
+		if err := CheckShared(ctx, dir, 8<<20, 0); IsInsufficient(err) != isShared {
 			t.Errorf("%s: %v", dir, err)
 		}
 	}

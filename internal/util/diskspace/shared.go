@@ -34,13 +34,17 @@ func CheckShared(ctx context.Context, dir string, moreBytes, writtenBytes int64)
 	if denial == nil {
 		return nil
 	}
-	// Device numbers would not do: subvolumes and overlays have their own, but share their space.
 	own, err1 := durable.DiskUsage(member.fs, member.path)
 	other, err2 := durable.DiskUsage(member.fs, dir)
-	difference := max(own.AvailBytes, other.AvailBytes) - min(own.AvailBytes, other.AvailBytes)
-	sameDisk := own.TotalBytes == other.TotalBytes && difference <= sameDiskToleranceBytes
-	if err1 != nil || err2 != nil || !sameDisk {
+	if err1 != nil || err2 != nil || !IsSameDisk(int64(own.AvailBytes), int64(other.AvailBytes)) {
 		return nil
 	}
 	return denial
+}
+
+// IsSameDisk reports whether two directories with this much free space probably share it. Device
+// numbers would not do: subvolumes and overlays have their own, but share their space. Nor would
+// the total size, which differs between the datasets of a ZFS pool.
+func IsSameDisk(freeBytes, otherFreeBytes int64) bool {
+	return max(freeBytes, otherFreeBytes)-min(freeBytes, otherFreeBytes) <= sameDiskToleranceBytes
 }
