@@ -69,6 +69,9 @@ type Config struct {
 	// machine's methods, and must not block.
 	RenameSegments func() bool
 
+	// AwaitSpace is raftlog.Options.AwaitSpace. Close waits until it returns.
+	AwaitSpace func(cause error) (mustRetry bool)
+
 	// Witness returns the store that holds the record of a witness in the group's configuration;
 	// see the package documentation. It is called before every call on the store, from any
 	// goroutine, and possibly shortly after Close. If it is nil or fails, the witness is reported

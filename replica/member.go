@@ -129,6 +129,7 @@ func openLog(cfg Config) (*raftlog.Log, error) {
 		CacheBytes:       logCacheBytes,
 		Now:              time.Now,
 		RenameSegments:   cfg.RenameSegments,
+		AwaitSpace:       cfg.AwaitSpace,
 		OnSync:           cfg.ObserveSync,
 		OnWrite:          cfg.ObserveWrite,
 	}

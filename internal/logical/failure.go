@@ -3,14 +3,13 @@ package logical
 import (
 	"context"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
+	"github.com/kvorum/kvorum/internal/util/diskspace"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
@@ -70,70 +69,14 @@ func (r *runner) outlastFullDisk(fatal context.Context, cfg *server.Config) cont
 		}
 	}
 	cfg.Store.Fatal = await
-	cfg.Logical.StoreFS = func(fs vfs.FS) vfs.FS { return manifestFS{fs, await} }
+	cfg.Logical.StoreFS = func(fs vfs.FS) vfs.FS {
+		return diskspace.Awaiting(fs, func(err error) bool {
+			await(err)
+			return true
+		})
+	}
 	return stalled
 }
 
 // spaceInterval is the time between two checks of a full disk.
 const spaceInterval = 500 * time.Millisecond
-
-// manifestFS retries the writes to Pebble's MANIFEST that find the disk full. Pebble itself retries
-// a flush or a compaction, but can never be closed after such a write has failed.
-type manifestFS struct {
-	vfs.FS
-	await func(error)
-}
-
-func (fs manifestFS) Unwrap() vfs.FS { return fs.FS }
-
-func (fs manifestFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	for {
-		file, err := fs.FS.Create(name, category)
-		switch {
-		case !strings.Contains(fs.PathBase(name), "MANIFEST"): // its marker file matches too
-			return file, err
-		case err == nil:
-			return &manifestFile{File: file, await: fs.await}, nil
-		case !diskerr.IsFull(err):
-			return nil, err
-		}
-		fs.await(err)
-	}
-}
-
-type manifestFile struct {
-	vfs.File
-	await func(error)
-	// unsynced is what has been written after the first syncedBytes.
-	unsynced    []byte
-	syncedBytes int64
-}
-
-func (f *manifestFile) Write(p []byte) (written int, err error) {
-	f.unsynced = append(f.unsynced, p...)
-	for {
-		n, err := f.File.Write(p[written:])
-		written += n
-		if !diskerr.IsFull(err) {
-			return written, err
-		}
-		f.await(err)
-	}
-}
-
-// Sync writes the data again before each retry, because a failed fsync may have discarded it, and
-// the next one would succeed nevertheless.
-func (f *manifestFile) Sync() error {
-	err := f.File.Sync()
-	for diskerr.IsFull(err) {
-		f.await(err)
-		// A vfs.File may modify its argument.
-		if _, err = f.WriteAt(slices.Clone(f.unsynced), f.syncedBytes); err == nil {
-			err = f.File.Sync()
-		}
-	}
-	if err == nil {
-		f.syncedBytes, f.unsynced = f.syncedBytes+int64(len(f.unsynced)), nil
-	}
-	return err
-}

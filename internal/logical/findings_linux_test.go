@@ -1,6 +1,7 @@
 package logical_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,8 +44,9 @@ import (
 // faultyDisk is a file system that can be full, and whose writes can be slow.
 type faultyDisk struct {
 	vfs.FS
-	full    atomic.Bool
-	onWrite atomic.Pointer[func(path string)]
+	full      atomic.Bool
+	freeBytes atomic.Uint64 // unless it is full; 0 for plenty
+	onWrite   atomic.Pointer[func(path string)]
 }
 
 func newFaultyDisk() *faultyDisk {
@@ -60,10 +62,14 @@ func newFaultyDisk() *faultyDisk {
 }
 
 func (d *faultyDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	const totalBytes = 1 << 40
+	freeBytes := cmp.Or(d.freeBytes.Load(), totalBytes/2)
 	if d.full.Load() {
-		return vfs.DiskUsage{TotalBytes: 1 << 40, AvailBytes: 1}, nil
+		freeBytes = 1
 	}
-	return vfs.DiskUsage{TotalBytes: 1 << 40, AvailBytes: 1 << 39}, nil
+	return vfs.DiskUsage{
+		TotalBytes: totalBytes, AvailBytes: freeBytes, UsedBytes: totalBytes - freeBytes,
+	}, nil
 }
 
 // stall blocks the syncs of the files whose path contains part.
@@ -231,7 +237,7 @@ func TestFindingsOfOneMember(t *testing.T) {
 		f.disarm(clientPort)
 		send(f, clientPort, (*client.Client).MemberRemove, added.Member.ID)
 	}, health.MemoryExceeded, health.DiskLow, health.DiskFull, health.UnknownAlarm,
-		health.NotStarted, health.MemoryLow)
+		health.NotStarted, health.MemoryLow, health.WritesRejected)
 
 	f.shows(f.restartWith(1, func(_ int, cfg *node.Config) { cfg.Server.ForceNewCluster = true }),
 		health.WitnessSetting)
@@ -344,6 +350,33 @@ func TestFindingsOfSafeguards(t *testing.T) {
 	f.put(clientPort, "k", "v", 2)
 	f.shows(func() { backup.repair(); log.repair() },
 		health.BackupFailing, health.AuditFailing, health.AuditRejecting)
+}
+
+func TestFindingsOfAShortDisk(t *testing.T) {
+	dir, err := archive.OpenDirectory(t.TempDir(), false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	disk, backup := newFaultyDisk(), &brokenOutput{Store: dir}
+	f := startTuned(t, 1, func(_ int, cfg *node.Config) {
+		cfg.Server.FS, cfg.Server.Limits.SegmentBytes = disk, 64<<10
+		cfg.Server.Archive = &archive.Config{Store: backup}
+		cfg.Server.Tuning.ArchiveTryInterval = -1
+	})
+	f.eventually(func(ctx context.Context) error {
+		r, err := f.status(ctx)
+		if err == nil && (r.Rows[0].Archive == nil || r.Rows[0].Archive.To.IsZero()) {
+			return errors.New("the archive has no base snapshot yet")
+		}
+		return err
+	})
+	backup.broken.Store(true)
+	disk.freeBytes.Store(60 << 20)
+	for range 8 {
+		f.put(clientPort, "k", string(noise(100<<10)))
+	}
+	f.shows(func() { disk.freeBytes.Store(0); backup.repair() },
+		health.WritesSlowed, health.BackupGap, health.BackupFailing, health.DiskLow)
 }
 
 func TestFindingsOfANewArchive(t *testing.T) {

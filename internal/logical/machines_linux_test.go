@@ -209,12 +209,12 @@ func TestClusterReturnsAfterAFullDisk(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			file := strings.Fields(name)[0]
 			disk := new(faultyDisk)
-			var failed atomic.Bool
+			var isFailing atomic.Bool
 			disk.FS = errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
-				if disk.full.Load() && op.Kind == kind &&
+				if isFailing.Load() && op.Kind == kind &&
 					strings.Contains(op.Path, "/clusters/") &&
 					strings.Contains(filepath.Base(op.Path), file) {
-					failed.Store(true)
+					disk.full.Store(true) // any earlier, and the write would be rejected
 					return syscall.ENOSPC
 				}
 				return nil
@@ -222,19 +222,20 @@ func TestClusterReturnsAfterAFullDisk(t *testing.T) {
 			f := startTuned(t, 1, func(_ int, cfg *node.Config) { cfg.Server.FS = disk })
 			port := f.create(f.request("a"))
 			f.put(port, "k", "v")
-			disk.full.Store(true)
-			f.rejects(clientPort, codes.FailedPrecondition, "of disk space left",
-				creation(f.request("b")))
+			isFailing.Store(true)
 			f.with(port, func(ctx context.Context, c *client.Client) error {
 				ctx, cancel := context.WithTimeout(ctx, time.Second)
 				defer cancel()
 				_, err := c.Put(ctx, &pb.PutRequest{Key: []byte("big"), Value: noise(1 << 20)})
-				if !failed.Load() {
+				if !disk.full.Load() {
 					return errors.Join(errors.New("the database has not been flushed"), err)
 				}
 				return nil
 			})
+			f.rejects(clientPort, codes.FailedPrecondition, "of disk space left",
+				creation(f.request("b")))
 			f.await("a", clusterspb.StateUnavailable)
+			isFailing.Store(false)
 			disk.full.Store(false)
 			f.await("a", clusterspb.StateHealthy)
 			f.expect(port, "k", "v")

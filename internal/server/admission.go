@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/server/shares"
+	"github.com/kvorum/kvorum/internal/server/space"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
 )
 
@@ -34,7 +35,9 @@ func (s *Server) newAdmission() *admission.Cluster {
 	if s.cfg.Logical != nil {
 		id = s.cfg.Logical.ID
 	}
+	s.Disk = space.NewDisk()
 	member := admission.Member{
+		Disk:  s.Disk,
 		Store: func() admission.Store { return s.store },
 		Hub:   func() *watch.Hub { return s.Watches.Hub },
 		Audit: func(req proto.Message, write bool) error {

@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/internal/server/peerrpc"
 	"github.com/kvorum/kvorum/internal/server/preference"
+	"github.com/kvorum/kvorum/internal/server/space"
 	"github.com/kvorum/kvorum/internal/server/supervisor"
 	"github.com/kvorum/kvorum/internal/server/upgrade"
 	"github.com/kvorum/kvorum/internal/server/witness"
@@ -30,6 +31,7 @@ func (s *Server) start() {
 		s.startOwnTasks, // before the cutover from etcd can happen
 		s.migrator.Start,
 		s.startAdmission,
+		s.startDisk,
 		s.Leases.Start,
 		s.Cluster.Start,
 		s.Maintenance.Start,
@@ -61,6 +63,7 @@ func (s *Server) observers(inspector *monitor.Inspector) []func() []health.Obser
 		func() []health.Observation { return s.Autopilot.Observe(s.Local.Leadership().Leader) },
 		inspector.ObserveResources,
 		s.Space.Observe,
+		s.Disk.Observe,
 		s.shares.Observe,
 		s.Archiver.Observe,
 	}
@@ -95,6 +98,14 @@ func (s *Server) startOwnTasks(tasks *supervisor.Supervisor) {
 	if s.newPeerURLs != nil {
 		tasks.GoAfterCutover(s.runAnnouncePeerURLs) // an etcd member would not announce them
 	}
+}
+
+func (s *Server) startDisk(tasks *supervisor.Supervisor) {
+	s.Disk.Start(tasks, space.DiskConfig{
+		Local: s.Local, Store: s.store, Reports: s.Reports, FS: s.cfg.FS,
+		StateDir: s.dir.StatePath, LogDir: s.dir.LogPath,
+		SegmentBytes: cmp.Or(s.cfg.Limits.SegmentBytes, replica.DefaultSegmentBytes),
+	})
 }
 
 func (s *Server) observeProcess() (all []health.Observation) {
@@ -176,6 +187,8 @@ func (s *Server) newAutopilot() *autopilot.Pilot {
 	}, autopilot.Member{
 		Local: s.Local, Store: s.store, Admission: s.Admission, VerifyFiles: s.verifyFiles,
 		Quota: s.Space.Quota, OverQuota: s.Space.OverQuota, Propose: s.Requests.Propose,
+		ShortOfDisk: s.Disk.IsQuorumShort,
+		LogBytes:    func() int64 { return s.Local.Status().LogBytes },
 		ServeReport: s.Reports.ServeReport, Reports: s.Reports.Responses,
 		QuorumProgress: s.Cluster.QuorumProgress, Change: s.Cluster.Manager.Change,
 		HandOver: s.Cluster.HandOver, Ping: s.Witness.Ping,
@@ -191,7 +204,7 @@ func (s *Server) newPreference() *preference.Agent {
 		Member: s.Local, Replica: s.Local, Service: peerrpc.MemberService,
 		ShortOfMemory: s.Admission.IsShortOfMemory, SyncTime: s.Monitor.Meter.SyncTime,
 		Priority: s.cfg.LeaderPriority, ElectionTimeout: s.cfg.electionTimeout(),
-		Damage: s.Integrity.Damage, Logger: s.cfg.Logger,
+		ShortOfDisk: s.Disk.IsShort, Damage: s.Integrity.Damage, Logger: s.cfg.Logger,
 		LosesLargePackets: s.Monitor.Meter.Network.LosesLargePackets,
 	}
 }

@@ -84,12 +84,19 @@ func (s *Server) openReplica(
 		TickInterval: s.cfg.TickInterval, ElectionTicks: s.cfg.ElectionTicks, HeartbeatTicks: 1,
 		Limits: limits, Logger: s.cfg.Logger,
 		RenameSegments: s.renamesSegments,
+		AwaitSpace:     s.awaitLogSpace,
 		Pipelining:     func() bool { return s.Local.FeatureLevel() >= 1 },
 		Witness:        s.Witness.Store,
 		StallTicks:     s.stallTicks(),
 	})
 	s.Local.SetReplica(m)
 	return m, t, err
+}
+
+// awaitLogSpace implements replica.Config.AwaitSpace. A member of a logical cluster stops instead,
+// and its machine opens it again.
+func (s *Server) awaitLogSpace(cause error) (mustRetry bool) {
+	return s.cfg.Logical == nil && s.Disk.AwaitSpace(cause)
 }
 
 // stallTimeouts is the minimum of stallTicks in election timeouts. An operator who has raised the
@@ -113,6 +120,7 @@ func (s *Server) observeWrite() func(time.Duration) {
 func (s *Server) observeSync() func(time.Duration) {
 	observe := s.Local.Observer.LogSynced
 	return func(took time.Duration) {
+		s.Disk.Wrote()
 		s.Monitor.Meter.RecordSync(took)
 		if s.pacer.Observing() {
 			s.pacer.Observe(time.Now(), snapshotrate.LogSync, took)

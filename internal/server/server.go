@@ -66,6 +66,7 @@ type Server struct {
 	Admission  *admission.Cluster
 	Archiver   *archiver.Archiver // nil if no archive is configured
 	Autopilot  *autopilot.Pilot   // exists even if it is disabled
+	Disk       *space.Disk
 	Integrity  *integrity.Monitor
 	Reports    *peerrpc.Reports
 	Space      *space.Manager

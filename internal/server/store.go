@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/internal/server/shares"
+	"github.com/kvorum/kvorum/internal/util/diskspace"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -58,6 +59,8 @@ func (s *Server) storeOptions() store.Options {
 	opts.FS, opts.Dir, opts.Logger = s.cfg.FS, s.dir.StatePath(), s.cfg.Logger
 	if l := s.cfg.Logical; l != nil {
 		opts.FS = l.StoreFS(opts.FS)
+	} else {
+		opts.FS = diskspace.Awaiting(opts.FS, s.Disk.AwaitSpace)
 	}
 	opts.OpenTables, opts.Sleep = fdlimit.Tables(), time.Sleep
 	limitStore(&opts, s.Admission.Limits())

@@ -65,6 +65,9 @@ type Options struct {
 	// reject such a log with ErrNewerFormat. A failure to rename is logged, and is not retried
 	// until the log is opened again.
 	RenameSegments func() bool
+	// AwaitSpace, if set, is called when the disk has no space for a new segment. It should block
+	// for a while. The segment is created again if it returns true; otherwise the log fails.
+	AwaitSpace func(cause error) (mustRetry bool)
 	// Logger receives warnings, such as repairs made by Open. Nil disables logging.
 	Logger *slog.Logger
 	// If Now and OnSync are both set, OnSync receives the duration of each sync of the current

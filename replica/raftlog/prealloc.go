@@ -62,7 +62,7 @@ func (l *Log) Prepare() error {
 	err := l.prealloc.fill(l.opts, want, size)
 	if vfs.IsNoSpaceError(err) {
 		l.opts.Logger.Warn("not enough disk space to preallocate the next Raft log segment; free "+
-			"up space, or the member will exit when the current segment is full",
+			"up space, or writes will stop when the current segment is full",
 			"file", l.prealloc.path, "bytes", size, "left-bytes", s.sizeBytes-s.usedBytes)
 		err = l.prealloc.discard(l.opts)
 		l.prealloc.lastNoSpace.seq = s.seq

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
@@ -117,7 +118,7 @@ func (l *Log) makeSegment(seq uint64, sizeBytes int64, content []byte) (*segment
 	if err != nil {
 		return nil, err
 	}
-	if err := l.fillFile(temp, sizeBytes, content); err != nil {
+	if err := l.fillFileWhenPossible(temp, sizeBytes, content); err != nil {
 		return nil, err
 	}
 	path := l.opts.FS.PathJoin(l.opts.Dir, segmentName(seq))
@@ -159,6 +160,23 @@ func (l *Log) takeBlankFile(seq uint64, sizeBytes int64) (string, error) {
 		return "", fmt.Errorf("reuse segment %s: %w", fs.PathJoin(dir, name), err)
 	}
 	return temp, nil
+}
+
+// fillFileWhenPossible repeats fillFile while the disk is full, if Options.AwaitSpace allows.
+// The file is not part of the log yet, so even a failed sync has lost nothing.
+func (l *Log) fillFileWhenPossible(path string, sizeBytes int64, content []byte) error {
+	for {
+		err := l.fillFile(path, sizeBytes, content)
+		if !diskerr.IsFull(err) || l.opts.AwaitSpace == nil {
+			return err
+		}
+		// After a failed sync, the zeros of this file may never reach the disk.
+		removeErr := l.opts.FS.Remove(path)
+		isRemoved := removeErr == nil || diskerr.IsAbsent(removeErr)
+		if !isRemoved || !l.opts.AwaitSpace(err) {
+			return err
+		}
+	}
 }
 
 // fillFile writes content at the start of the file, extends it with zeros to sizeBytes, and syncs

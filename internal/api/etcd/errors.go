@@ -20,6 +20,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/maintenance"
 	"github.com/kvorum/kvorum/internal/server/members"
 	"github.com/kvorum/kvorum/internal/server/request"
+	"github.com/kvorum/kvorum/internal/server/space"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -169,6 +170,7 @@ var table = []struct {
 	{replica.ErrTooLarge, rpctypes.ErrGRPCRequestTooLarge},
 	{replica.ErrOverloaded, rpctypes.ErrGRPCRequestTooManyRequests},
 	{budget.ErrExhausted, rpctypes.ErrGRPCRequestTooManyRequests},
+	{space.ErrDiskFull, status.Error(codes.ResourceExhausted, space.ErrDiskFull.Error())},
 	{
 		admission.ErrOutOfMemory,
 		status.Error(codes.ResourceExhausted, admission.ErrOutOfMemory.Error()),

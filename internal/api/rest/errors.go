@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/audit"
 	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/internal/server/request"
+	"github.com/kvorum/kvorum/internal/server/space"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -84,6 +85,10 @@ var table = []struct {
 	{
 		budget.ErrExhausted,
 		apiError{http.StatusTooManyRequests, "overloaded", budget.ErrExhausted.Error()},
+	},
+	{
+		space.ErrDiskFull,
+		apiError{http.StatusInsufficientStorage, "no_space", space.ErrDiskFull.Error()},
 	},
 	{
 		admission.ErrOutOfMemory,

@@ -1,11 +1,18 @@
 package store
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
@@ -19,7 +26,75 @@ func (p *pruner) compactPrunedFiles(ctx context.Context, g *generation) error {
 		return nil
 	}
 	from, to := mvcc.RecordsUpTo(revision)
-	return p.compactFiles(ctx, g, from, to)
+	// A file compaction deletes its input only when it ends, so a large one might never fit.
+	var denial error
+	for _, end := range p.pieceEnds(g, from, to) {
+		err := p.compactFiles(ctx, g, from, end)
+		if diskspace.IsInsufficient(err) {
+			denial = err // a later piece may have more to free
+		} else if err != nil {
+			return err
+		}
+		from = end
+	}
+	return denial
+}
+
+// pieceShare is the part of the free space that the tables of one file compaction may take.
+const pieceShare = 3
+
+// pieceEnds splits [from, to) into ranges whose file compactions fit on the disk.
+func (p *pruner) pieceEnds(g *generation, from, to []byte) (ends [][]byte) {
+	disk, diskErr := durable.DiskUsage(p.db.opts.FS, p.db.opts.Dir)
+	levels, err := pebbledb.Unwrap(g.db).SSTables(pebble.WithKeyRangeFilter(from, to))
+	if diskErr != nil || err != nil {
+		return [][]byte{to}
+	}
+	sstables := slices.Concat(levels...)
+	slices.SortFunc(sstables, func(a, b pebble.SSTableInfo) int {
+		return bytes.Compare(a.Smallest.UserKey, b.Smallest.UserKey)
+	})
+	var pieceBytes uint64
+	for _, t := range sstables {
+		start := t.Smallest.UserKey
+		isInside := bytes.Compare(from, start) < 0 && bytes.Compare(start, to) < 0
+		if isInside && pieceBytes > 0 && pieceBytes+t.Size > disk.AvailBytes/pieceShare {
+			ends = append(ends, start)
+			from, pieceBytes = start, 0
+		}
+		pieceBytes += t.Size
+	}
+	return append(ends, to)
+}
+
+// FreeSpace removes the compacted revisions without the usual pauses, and then frees their disk
+// space. Unless thorough is set, it leaves an amount that is not worth rewriting the tables for.
+// Unlike Reclaim, it waits for no read.
+func (p *pruner) FreeSpace(ctx context.Context, thorough bool) error {
+	g, err := p.db.acquireOpen()
+	if err != nil {
+		return err
+	}
+	defer p.db.release(g)
+	compacted := g.state.CompactRevision()
+	if compacted <= g.freedRevision.Load() {
+		return nil
+	}
+	// If pruning lacks the space for the key index, the records that it has deleted can provide it.
+	pruneErr := p.AwaitPruning(ctx)
+	if pruneErr != nil && !diskspace.IsInsufficient(pruneErr) {
+		return pruneErr
+	}
+	if !thorough && !g.wastesSpace() {
+		return pruneErr
+	}
+	g.monitor.pacer.addWaiters(1)
+	defer g.monitor.pacer.addWaiters(-1)
+	if err := cmp.Or(p.compactPrunedFiles(ctx, g), pruneErr); err != nil {
+		return err
+	}
+	g.freedRevision.Store(compacted)
+	return nil
 }
 
 // compactFiles runs a file compaction on a range of Pebble keys. The caller holds a reference to g.

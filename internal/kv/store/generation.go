@@ -62,6 +62,8 @@ type generation struct {
 	retired      atomic.Bool   // no longer needed; the last release discards the files
 	// erasedRevision is the compaction revision up to which Reclaim has succeeded.
 	erasedRevision atomic.Int64
+	// freedRevision is the compaction revision up to which FreeSpace has freed the disk space.
+	freedRevision atomic.Int64
 	// durableMu makes callers of DurableIndex wait for the one that reads durableIndex again.
 	durableMu sync.Mutex
 

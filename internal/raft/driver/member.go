@@ -54,6 +54,7 @@ type Member struct {
 	// These indexes hold back the truncation of the log; see Writer.truncate.
 	keepFrom   atomic.Uint64 // lowest index needed by active followers, or 0
 	unarchived atomic.Uint64 // lowest index needed by the archive, or 0
+	disk       diskLimits
 
 	witness atomic.Pointer[WitnessStatus] // nil if the configuration has no witness
 

@@ -19,7 +19,7 @@ func (m *Member) Receive(from group.MemberID, msgs []*raftpb.Message) {
 			continue
 		}
 		// Snapshots must arrive through ReceiveSnapshot, which stages their contents first.
-		if msg.GetType() != raftpb.MsgSnap && !m.exceedsLogLimit(msg) {
+		if msg.GetType() != raftpb.MsgSnap && !m.exceedsLogLimit(msg) && m.disk.admit(msg) {
 			good = append(good, msg)
 		}
 	}

@@ -8,7 +8,9 @@ func (w *Writer) truncate() error {
 	log := w.cfg.Log
 	limits := &w.cfg.Limits
 	size := log.SizeBytes()
-	if size <= limits.LogKeepBytes+limits.SegmentBytes { // only whole segments are freed
+	maxBytes := w.disk.maxLogBytes()
+	keepBytes := min(limits.LogKeepBytes, maxBytes)
+	if size <= keepBytes+limits.SegmentBytes { // only whole segments are freed
 		return nil
 	}
 	// A repair may install a state that is older than this one, and needs the entries after it.
@@ -25,20 +27,28 @@ func (w *Writer) truncate() error {
 	}
 	// Estimate the index at which to truncate by assuming that all entries have the same size.
 	entries := float64(last - first + 1)
-	excessBytes := float64(size - limits.LogKeepBytes)
+	excessBytes := float64(size - keepBytes)
 	target := first + uint64(entries*excessBytes/float64(size))
 
 	durable := uint64(w.cfg.StateMachine.DurableIndex())
 	applied := uint64(w.applier.Position().Index)
 	flushWouldHelp := durable < min(target, applied)
-	if size > limits.LogFlushBytes && flushWouldHelp && !w.flushState.inProgress() {
+	if size > min(limits.LogFlushBytes, maxBytes) && flushWouldHelp && !w.flushState.inProgress() {
 		w.Flush() // a later write truncates further
 	}
-	cut := w.keepForReaders(w.keepForSelf(target, durable), size)
-	if cut <= first {
-		return nil
+	ownCut := w.keepForSelf(target, durable)
+	cut := w.keepForReaders(ownCut, size)
+	if cut > first {
+		if err := log.TruncateBelow(group.Index(cut)); err != nil {
+			return err
+		}
 	}
-	return log.TruncateBelow(group.Index(cut))
+	// The readers lose their entries only if the disk is still short of space without the rest.
+	isKeptForReaders := ownCut > max(cut, first)
+	if isKeptForReaders && log.SizeBytes() > max(maxBytes, readerSegments*limits.SegmentBytes) {
+		return log.TruncateBelow(group.Index(ownCut))
+	}
+	return nil
 }
 
 // keepForSelf lowers cut to the first entry that this member needs. durable is the durable index of

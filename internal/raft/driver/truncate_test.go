@@ -44,6 +44,7 @@ func TestTruncate(t *testing.T) {
 		stateBytes int64
 		archive    group.Index // first index that the archive needs
 		unheard    group.Index // applied entries not yet reported to Raft
+		diskBytes  int64       // for LimitLog
 		limits     Limits
 		want       group.Index
 	}{
@@ -74,6 +75,18 @@ func TestTruncate(t *testing.T) {
 		"archive unavailable for too long": {
 			durable: 999, archive: 200, limits: Limits{LogArchiveBytes: 99_999}, want: 1000,
 		},
+		"short of disk space": {
+			durable: 999, diskBytes: 20_000, limits: Limits{LogKeepBytes: 100_000}, want: 801,
+		},
+		"archive on a short disk": {
+			durable: 999, archive: 200, diskBytes: 20_000, want: 801,
+			limits: Limits{LogKeepBytes: 100_000, LogArchiveBytes: 100_000},
+		},
+		"archive of a few segments on a short disk": {
+			durable: 999, archive: 200, diskBytes: 20_000, want: 200,
+			limits: Limits{LogKeepBytes: 100_000, LogArchiveBytes: 100_000, SegmentBytes: 40_000},
+		},
+		"entries that are not durable on a short disk": {durable: 500, diskBytes: 1, want: 501},
 		"apply in progress": {
 			durable: 999, unheard: 700, limits: Limits{LogKeepBytes: 20_000}, want: 301,
 		},
@@ -92,6 +105,7 @@ func TestTruncate(t *testing.T) {
 			w.status.Store(&publishedStatus{Status: core.Status{Applied: 1000 - c.unheard}})
 			w.keepFrom.Store(c.follower)
 			w.KeepLog(c.archive)
+			w.disk.logBytes.Store(c.diskBytes)
 			if c.receiver != 0 {
 				w.sends.begin(2, c.receiver).Store(c.stateBytes)
 			}

@@ -38,6 +38,9 @@ func (w *Writer) Write() (wrote bool, err error) {
 		}
 	}
 	if len(w.appends) == 0 {
+		if w.disk.truncationDue.Swap(false) {
+			return false, w.truncate()
+		}
 		return false, nil
 	}
 	w.began = w.cfg.Now()

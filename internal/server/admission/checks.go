@@ -70,6 +70,10 @@ var checks = []check{
 		admit: (*Cluster).admitSpace, wait: (*Cluster).checkSpace,
 		releaseLocked: (*Cluster).releaseSpaceLocked,
 	},
+	{
+		admit: (*Cluster).admitDisk, wait: (*Cluster).awaitDisk,
+		releaseLocked: (*Cluster).releaseDiskLocked,
+	},
 	// This check is last, because its reservation lasts only until the next measurement.
 	{admit: (*Cluster).admitDelete, wait: (*Cluster).checkDelete},
 }
@@ -133,6 +137,8 @@ type Ticket struct {
 	waiter    *waiter // of the latest queue, or nil
 	// reservedBytes is the space that Member.Shares has reserved.
 	reservedBytes int64
+	// diskBytes is the space that Member.Disk has reserved.
+	diskBytes int64
 
 	// What the request holds. Cluster.mu guards these fields.
 	tokens        float64

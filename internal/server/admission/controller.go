@@ -121,6 +121,8 @@ type Member struct {
 	Compacts func() bool
 	// Shares is nil without --kubernetes-shares.
 	Shares Shares
+	// Disk may be nil.
+	Disk Disk
 
 	ClusterLimits
 	Logger *slog.Logger

@@ -40,12 +40,20 @@ func (c *Cluster) admitGrowth(t *Ticket) error {
 	if t.Kind != Write || c.writePressure() < Throttling {
 		return nil
 	}
-	txn, _ := t.Message.(*pb.TxnRequest)
-	if cost := command.Cost(t.Message); cost == 0 ||
-		cost <= budget.SmallBytes && putsOnlyCompactionKey(txn) {
+	if growthBytes(t) == 0 {
 		return nil
 	}
 	return ErrWait
+}
+
+// growthBytes returns what a write may add to the database, or 0 if it helps to free space.
+func growthBytes(t *Ticket) int64 {
+	txn, _ := t.Message.(*pb.TxnRequest)
+	cost := command.Cost(t.Message)
+	if cost <= budget.SmallBytes && putsOnlyCompactionKey(txn) {
+		return 0
+	}
+	return cost
 }
 
 func putsOnlyCompactionKey(txn *pb.TxnRequest) bool {

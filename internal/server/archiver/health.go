@@ -2,18 +2,47 @@ package archiver
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"time"
 
+	"go.etcd.io/raft/v3"
+
 	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/replica/core"
 )
 
 // missedTests is the number of intervals without a successful restore test that needs attention.
 const missedTests = 2
 
-// Observe reports overdue restore tests. Package health derives the other findings from View.
+// Observe reports a gap and overdue restore tests. Package health derives the other findings from
+// View.
 func (a *Archiver) Observe() []health.Observation {
 	s := a.Status()
-	if s == nil || !s.Recording {
+	if s == nil {
+		return nil
+	}
+	return append(a.observeGap(s), a.observeTests(s)...)
+}
+
+// observeGap reports whether the leader has discarded entries that the archive lacks. A follower
+// learns of the archive's progress too late to judge that.
+func (a *Archiver) observeGap(s *Status) []health.Observation {
+	latest := s.Latest()
+	if latest.Index == 0 || a.cfg.Following() || a.cfg.Group.Leadership().Role != core.Leader {
+		return nil
+	}
+	_, err := a.cfg.Member.Committed(latest.Index+1, 1)
+	isFailing := s.Problem != s.Tried.Failure()
+	if !errors.Is(err, raft.ErrCompacted) || (!s.Recording && !isFailing) {
+		return nil
+	}
+	detail := fmt.Sprint("revision ", latest.Label)
+	return []health.Observation{{Code: health.BackupGap, Detail: detail}}
+}
+
+func (a *Archiver) observeTests(s *Status) []health.Observation {
+	if !s.Recording {
 		return nil
 	}
 	since := cmp.Or(s.Untried, s.Tried.On)

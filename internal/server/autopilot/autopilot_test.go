@@ -179,14 +179,25 @@ func TestQuotaAllowsExistingData(t *testing.T) {
 		"small database":      {250, 2048, 10, 1000, 250},
 		"migrated database":   {150, 2048, 160, 500, 320},
 		"that has grown":      {150, 320, 300, 360, 320},
-		"little free space":   {80, 2048, 160, 164, 210},
-		"full disk":           {50, 320, 160, 40, 50},
+		"little free space":   {80, 2048, 160, 264, 260},
+		"full disk":           {50, 320, 160, 40, 240},
 		"disk that was grown": {1000, 320, 300, 3700, 1000},
 	} {
 		usage := Usage{QuotaBytes: c.current << 20, SizeBytes: c.size << 20}
 		got := Quota{Bytes: c.planned << 20}.allowing(usage, c.free<<20)
 		if got.Bytes != c.want<<20 {
 			t.Errorf("%s: got %d MiB, want %d", name, got.Bytes>>20, c.want)
+		}
+	}
+}
+
+func TestShortDiskCompactsOnlyALargeHistory(t *testing.T) {
+	for historyBytes, want := range map[int64]bool{5 << 20: false, 50 << 20: true} {
+		for _, quotaBytes := range []int64{-1, 2 << 30} {
+			u := Usage{QuotaBytes: quotaBytes, SizeBytes: 100 << 20, HistoryBytes: historyBytes}
+			if _, due := u.onShortDisk().Compaction(); due != want {
+				t.Errorf("%v: a compaction is due: %v", u, due)
+			}
 		}
 	}
 }

@@ -48,6 +48,10 @@ type Member struct {
 	// Quota returns the quota that the member enforces. OverQuota reports whether req exceeds it.
 	Quota     func() int64
 	OverQuota func(req proto.Message) bool
+	// ShortOfDisk reports whether a lack of disk space limits the writes of the whole cluster.
+	ShortOfDisk func() bool
+	// LogBytes returns the size of the Raft log.
+	LogBytes func() int64
 
 	// QuorumProgress confirms that there is a quorum, and returns the leader's view of the members.
 	QuorumProgress func(ctx context.Context) ([]core.Progress, error)
@@ -291,6 +295,9 @@ func (p *Pilot) ownReport() Report {
 	if usage, err := durable.DiskUsage(p.cfg.FS, p.cfg.DataDir); err == nil {
 		r.FreeBytes = int64(usage.AvailBytes)
 		r.DiskBytes = r.FreeBytes + p.store().PhysicalBytes()
+		if p.cfg.LogDir == "" {
+			r.DiskBytes += p.member.LogBytes()
+		}
 		// The quota leaves room for one set of kept files. Unreadable files count as used space.
 		kept, _ := datadir.ListKept(p.cfg.FS, p.cfg.DataDir, p.cfg.LogDir)
 		largest := int64(0)

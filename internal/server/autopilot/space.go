@@ -25,6 +25,9 @@ const (
 	quotaStepPercent = 10
 	// compactPercent of the quota is the size from which history is compacted.
 	compactPercent = 80
+	// worthwhileShare is the part of the database from which a lack of disk space is a reason to
+	// compact the history.
+	worthwhileShare = 8
 	// disarmPercent of the quota is the size to which the current keys must shrink before NOSPACE
 	// is cleared. The alarm is raised at 100%.
 	disarmPercent = 90
@@ -80,10 +83,18 @@ func QuotaFor(name string, r Report) (q Quota) {
 // plan for growth, which a migrated or restored database may exceed although nothing is short. Such
 // a database may double, as far as half of the spare disk space allows.
 //
+// Without spare space, the quota still leaves room to update the current keys. It might not rise
+// again when the space returns, and package space rejects the writes that do not fit meanwhile.
+//
 // The result only limits a reduction of u.QuotaBytes. Otherwise, it would grow with the database.
 func (q Quota) allowing(u Usage, freeBytes int64) Quota {
 	growth := min(u.SizeBytes, (freeBytes-reserveBytes)/2)
-	if floor := min(u.SizeBytes+growth, u.QuotaBytes); growth > 0 && floor > q.Bytes {
+	floor := u.liveBytes() + u.liveBytes()/2
+	if growth > 0 {
+		floor = max(floor, u.SizeBytes+growth)
+	}
+	floor = min(floor, u.QuotaBytes)
+	if q.Bytes != 0 && floor > q.Bytes {
 		return Quota{floor, q.Reason + ", but the database holds " + terminal.Size(u.SizeBytes)}
 	}
 	return q
@@ -135,6 +146,17 @@ func (u Usage) Compaction() (keepBytes int64, due bool) {
 	keepBytes = max((u.QuotaBytes-u.liveBytes())/4, u.QuotaBytes/100)
 	return keepBytes, u.QuotaBytes > 0 && u.SizeBytes >= u.QuotaBytes/100*compactPercent &&
 		u.HistoryBytes >= 2*keepBytes
+}
+
+// onShortDisk returns the usage as if the database had reached its quota, because the disk allows
+// no more. A small history is not worth discarding.
+func (u Usage) onShortDisk() Usage {
+	limitBytes := max(u.SizeBytes, MinQuotaBytes)
+	isWorthwhile := u.HistoryBytes >= u.SizeBytes/worthwhileShare
+	if isWorthwhile && (u.QuotaBytes < 0 || u.QuotaBytes > limitBytes) {
+		u.QuotaBytes = limitBytes
+	}
+	return u
 }
 
 // HasSpace reports whether the current keys are far enough below the quota for NOSPACE to be

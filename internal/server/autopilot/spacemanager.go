@@ -93,6 +93,9 @@ func (p *Pilot) WouldDisarm() bool { return p.disarms() && p.usage(0).HasSpace()
 // It does not compact beyond maxRevision. The caller holds p.compacting.
 func (p *Pilot) compactNearQuota(ctx context.Context, costBytes, maxRevision int64) (bool, error) {
 	usage := p.usage(costBytes)
+	if p.member.ShortOfDisk() {
+		usage = usage.onShortDisk()
+	}
 	keepBytes, due := usage.Compaction()
 	if !due {
 		return false, nil
@@ -154,6 +157,7 @@ func (m *spaceManager) adjustQuota(
 	allowed := make(map[group.MemberID]Quota)
 	usage := Usage{
 		QuotaBytes: cmp.Or(current, space.DefaultQuotaBytes), SizeBytes: m.store().SizeBytes(),
+		HistoryBytes: m.store().HistoryBytes(),
 	}
 	for _, row := range table.Rows {
 		if r, ok := reports[row.ID]; ok {

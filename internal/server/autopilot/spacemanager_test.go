@@ -28,6 +28,7 @@ func TestLargeDeletionIsCompactedOnlyAfterWatchersHaveReadIt(t *testing.T) {
 		s := &deletedStore{revision: 7}
 		m := spaceManager{Pilot: New(Config{Enabled: true}, Member{
 			Store: s, Quota: func() int64 { return 1000 },
+			ShortOfDisk: func() bool { return false },
 			Propose: func(_ context.Context, req *pb.InternalRaftRequest) error {
 				s.compacted = req.Compaction.Revision
 				return nil

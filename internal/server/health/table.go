@@ -95,6 +95,9 @@ const (
 	DiskStalled         Code = "disk_stalled"
 	ApplyStalled        Code = "apply_stalled"
 	DiskFull            Code = "disk_full"
+	WritesRejected      Code = "disk_rejects_writes"
+	WritesSlowed        Code = "disk_slows_writes"
+	BackupGap           Code = "backup_gap"
 	WritesStalled       Code = "writes_stalled"
 	Unconfirmed         Code = "entries_unconfirmed"
 	RestartFails        Code = "restart_would_fail"
@@ -523,6 +526,18 @@ var table = []row{
 		},
 	},
 	{
+		code: BackupGap, severity: Error, scope: ScopeBackup,
+		message: "the backup has a gap after {detail}, because {member} truncated its Raft log",
+		remedy: "save a snapshot, and repair the backup location; a new base snapshot then ends " +
+			"the gap",
+		command: rescueCommand,
+	},
+	{
+		code: WritesRejected, severity: Error, scope: ScopeMember,
+		message: "{member} rejects writes, because its disk is nearly full: {detail}",
+		remedy:  "free up or add disk space, or delete keys and compact the history",
+	},
+	{
 		code: AuditFailing, severity: Error, scope: ScopeMember,
 		message: "{member} cannot write its audit log, and events may be lost",
 		remedy:  "free space on the disk of --audit-log",
@@ -671,8 +686,13 @@ var table = []row{
 	},
 	{
 		code: DiskFull, severity: Warning, scope: ScopeMachine, effects: unsound,
-		message: "the disk of {member} is full, so a write can stop the member",
+		message: "the disk of {member} is full, so the member may not restart",
 		remedy:  "free up or add disk space before you stop any member",
+	},
+	{
+		code: WritesSlowed, severity: Warning, scope: ScopeMember,
+		message: "{member} slows writes, because its disk is short of space: {detail}",
+		remedy:  "free up or add disk space, or delete keys and compact the history",
 	},
 	{
 		code: DiskLow, severity: Warning, scope: ScopeMachine,

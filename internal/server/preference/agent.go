@@ -58,6 +58,7 @@ type Agent struct {
 	// Damage returns the known corruption of the member's files, or nil.
 	Damage        func() error
 	ShortOfMemory func() bool
+	ShortOfDisk   func() bool
 	// LosesLargePackets reports whether the link to a peer is known to do that.
 	LosesLargePackets func(group.MemberID) bool
 	// Service is the name of the peer RPC service that has Method.
@@ -119,7 +120,7 @@ func (a *Agent) runOffers(ctx context.Context) {
 // the witness. It sends no pings, because an idle member calls it once per election timeout.
 func (a *Agent) fitToLead() bool {
 	self := a.Member.ID()
-	if a.ShortOfMemory() || a.Member.IsCorrupt(self) ||
+	if a.ShortOfMemory() || a.ShortOfDisk() || a.Member.IsCorrupt(self) ||
 		a.SyncTime() > a.ElectionTimeout/2 || a.Damage() != nil {
 		return false
 	}

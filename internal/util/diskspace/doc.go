@@ -10,5 +10,7 @@
 // and other members in this process, can take space at any time, so nothing is granted in advance.
 // A job that is denied removes its incomplete output.
 //
+// Headroom has the thresholds for the writes of clients, which package space enforces.
+//
 // The package has no state and starts no goroutines.
 package diskspace

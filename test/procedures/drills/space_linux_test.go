@@ -24,9 +24,9 @@ func fullDisk(d *drill) {
 	d.replicateWrites()
 	other := harness.FillDisk(d.T, disk(m), 0)
 	value, poll := randomValue(512<<10), harness.Poll{Timeout: *patience, Attempt: 2 * time.Second}
-	d.must(poll.Until(d.Ctx, "a write to the full disk fails", func(ctx context.Context) error {
+	d.must(poll.Until(d.Ctx, "the member notices the full disk", func(ctx context.Context) error {
 		for _, s := range d.stores {
-			if !m.Running() || strings.Contains(m.Logged(), "no space left on device") {
+			if strings.Contains(m.Logged(), "the disk is nearly full") {
 				return nil
 			}
 			_, _ = s.client.Put(ctx, fillerPrefix, value) // it can fail in any way

@@ -345,7 +345,7 @@ func (r *runner) fillDisks(machines Machines) {
 		return
 	}
 	for _, m := range machines.list() {
-		r.fillers = append(r.fillers, harness.FillDisk(r.cluster.T, r.home(m), 40<<20))
+		r.fillers = append(r.fillers, harness.FillDisk(r.cluster.T, r.home(m), 28<<20))
 	}
 	members := r.oracle.Healthy()
 	r.oracle.Damage(machines)
