@@ -122,7 +122,13 @@ const (
 
 // Cost returns the number of bytes by which a valid request may grow the database, or 0 if it needs
 // no space. For a transaction, it returns the cost of the more expensive branch.
-func Cost(req proto.Message) int64 { return OperationOf(req).Cost() }
+func Cost(req proto.Message) int64 {
+	// Several checks call this for each write, so the most common one skips the table.
+	if put, ok := req.(*pb.PutRequest); ok {
+		return putCost(put)
+	}
+	return OperationOf(req).Cost()
+}
 
 func putCost(r *pb.PutRequest) int64 {
 	return putCostBytes + int64(len(r.Key)) + int64(len(r.Value))
