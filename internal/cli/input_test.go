@@ -3,7 +3,6 @@ package cli
 import (
 	"errors"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -83,7 +82,6 @@ func TestAccidentalInputIsAUsageError(t *testing.T) {
 		{"elect e p --", "", "COMMAND is missing"},
 		{"elector --election e --", "", "COMMAND is missing"},
 		{"elector guard f 1 --", "", "COMMAND is missing"},
-		{"set-aside typo", "", "typo does not exist"},
 		{"role grant-permission r read b --range-end a", "", "the range is empty"},
 		{"del b --range-end a", "", "the range is empty"},
 		{"txn", "mod b = 0 --range-end a", "the range is empty"},
@@ -106,20 +104,6 @@ func TestAccidentalInputIsAUsageError(t *testing.T) {
 		status := Run(t.Context(), args, strings.NewReader(c.stdin), io.Discard, &errOut)
 		if status != usage.ExitStatus || !strings.Contains(errOut.String(), c.want) {
 			t.Errorf("%s: status %d: %s", c.line, status, errOut.String())
-		}
-	}
-}
-
-func TestSetAsideAcceptsTheMissingDirectoryOfARebuiltMachine(t *testing.T) {
-	t.Chdir(t.TempDir())
-	if err := os.WriteFile("f", []byte("data-dir: data"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for dir, want := range map[string]int{"data": 0, "typo": usage.ExitStatus} {
-		var out strings.Builder
-		args := []string{"set-aside", dir, "--config-file=f"}
-		if status := Run(t.Context(), args, strings.NewReader(""), &out, &out); status != want {
-			t.Errorf("%s: status %d: %s", dir, status, out.String())
 		}
 	}
 }

@@ -188,7 +188,7 @@ func (c *setAsideCommand) move(ctx context.Context) (r setAsideResult, err error
 	copies, err := recovery.Copies(c.dataDir)
 	plan := c.plan(copies)
 	err = cmp.Or(err, c.loadConfig(), c.checkRoot(plan), checkClustersStopped(c.dataDir))
-	if err := cmp.Or(err, c.checkExists(plan)); err != nil {
+	if err != nil {
 		return r, err
 	}
 	r.DataDir, r.Plan = c.dataDir, plan
@@ -219,17 +219,6 @@ func (c *setAsideCommand) plan(copies []recovery.Copy) *restore.Plan {
 		add(e.Name, e.Dir, c.all)
 	}
 	return p
-}
-
-// checkExists rejects a mistyped path. The directory may only be missing on a rebuilt machine,
-// whose configuration file names it, or if p moves its separate Raft log.
-func (c *setAsideCommand) checkExists(p *restore.Plan) error {
-	_, err := os.Stat(c.dataDir)
-	isConfigured := absolute(c.options.DataDir) == absolute(c.dataDir)
-	if !errors.Is(err, os.ErrNotExist) || isConfigured || p.Stores[0].Action != restore.Keep {
-		return nil
-	}
-	return usage.Errorf("%s does not exist: specify the member's --data-dir", c.dataDir)
 }
 
 // checkClustersStopped rejects a machine whose logical clusters are running. They run even while
