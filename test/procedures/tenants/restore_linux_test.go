@@ -30,7 +30,7 @@ func TestRestoreInPlace(t *testing.T) {
 	// A restore that fails leaves the cluster running.
 	r.fails("cluster restore a", "specify --at or --rev")
 	r.fails("cluster restore a --rev=99", "choose another point")
-	r.fails("cluster restore a --rev=2", "specify --root-password")
+	r.fails("cluster restore a --rev=2 --revive-revoked-access", "specify --root-password")
 	r.succeeds("get k --user=root:own"+at, "second")
 
 	r.EnableAuth("secret")
@@ -43,7 +43,8 @@ func TestRestoreInPlace(t *testing.T) {
 
 	// A deleted cluster does not return without its authentication either.
 	r.succeeds("cluster delete a", "")
-	r.fails("cluster restore "+earlier+" --rev=2", "specify --root-password")
+	r.fails("cluster restore "+earlier+" --rev=2 --revive-revoked-access",
+		"specify --root-password")
 
 	// Nor does it displace the next owner of its name and its port.
 	r.succeeds("cluster create a --root-password=new --port="+at[strings.LastIndex(at, ":")+1:], "")
