@@ -147,8 +147,10 @@ func (c *creation) restore(ctx context.Context, cfg server.Config) error {
 			endUnknown = !led
 		}
 		latest = c.roster.awaitArchive(ctx, source)
-	} else if tenant[0].live() && !from.ReviveRevokedAccess {
-		c.roster.awaitArchive(ctx, tenant[0]) // for the latest users and roles
+	}
+	if tenant[0].live() && !from.ReviveRevokedAccess {
+		// The latest users and roles are those of the newest cluster, which may succeed source.
+		c.roster.awaitArchive(ctx, tenant[0])
 	}
 	result, err := c.run(ctx, cfg, job)
 	if errors.Is(err, errOpenRoot) {

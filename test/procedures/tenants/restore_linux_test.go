@@ -39,7 +39,7 @@ func TestRestoreInPlace(t *testing.T) {
 	r.succeeds("cluster status a -o json", "7340032")
 	earlier := regexp.MustCompile(`running cluster \((\w+)\)`).FindStringSubmatch(plan)[1]
 	r.succeeds("cluster restore "+earlier, "restored")
-	r.succeeds("get k --user=root:own"+at, "second")
+	r.succeeds("get k --user=root:next"+at, "second") // the latest password
 
 	// A deleted cluster does not return without its authentication either.
 	r.succeeds("cluster delete a", "")
