@@ -13,14 +13,6 @@ import (
 	"github.com/kvorum/kvorum/internal/cli"
 )
 
-// findCommand returns the command with exactly this path, such as "kvorum lease list", or nil.
-func findCommand(root *cobra.Command, path string) *cobra.Command {
-	if cmd, _, _ := root.Find(strings.Fields(path)[1:]); cmd.CommandPath() == path {
-		return cmd
-	}
-	return nil
-}
-
 // splitCommands returns the commands that the help lists, starting with cmd, and the aliases.
 func splitCommands(cmd *cobra.Command) (visible, aliases []*cobra.Command) {
 	visible = append(visible, cmd)

@@ -3,6 +3,7 @@ package place
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"os"
@@ -10,6 +11,7 @@ import (
 
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/smithy-go/middleware"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
 )
 
 // stallTimeout is how long an attempt may make no progress before the SDK repeats it on another
@@ -37,9 +39,47 @@ func limitStalls(t *http.Transport) {
 	}
 }
 
-// limitBodyStalls applies stallTimeout to each read of a response's body.
+// limitBodyStalls applies stallTimeout to each read of a response's body. The SDK's middleware for
+// that is deprecated, because it can make net/http panic.
 func limitBodyStalls(stack *middleware.Stack) error {
-	return awshttp.AddResponseReadTimeoutMiddleware(stack, stallTimeout)
+	limit := func(
+		ctx context.Context, in middleware.DeserializeInput, next middleware.DeserializeHandler,
+	) (middleware.DeserializeOutput, middleware.Metadata, error) {
+		ctx, cancel := context.WithCancel(ctx)
+		out, metadata, err := next.HandleDeserialize(ctx, in)
+		response, ok := out.RawResponse.(*smithyhttp.Response)
+		if err != nil || !ok {
+			cancel()
+			return out, metadata, err
+		}
+		response.Body = readTimeoutBody{response.Body, stallTimeout, cancel}
+		return out, metadata, nil
+	}
+	return stack.Deserialize.Add(middleware.DeserializeMiddlewareFunc("LimitBodyStalls", limit),
+		middleware.After)
+}
+
+// readTimeoutBody cancels its request if a read stalls.
+type readTimeoutBody struct {
+	body    io.ReadCloser
+	timeout time.Duration
+	cancel  context.CancelFunc
+}
+
+// Read implements io.Reader.
+func (b readTimeoutBody) Read(p []byte) (int, error) {
+	timer := time.AfterFunc(b.timeout, b.cancel)
+	n, err := b.body.Read(p)
+	if !timer.Stop() {
+		return n, &awshttp.ResponseTimeoutError{TimeoutDur: b.timeout}
+	}
+	return n, err
+}
+
+// Close implements io.Closer.
+func (b readTimeoutBody) Close() error {
+	defer b.cancel()
+	return b.body.Close()
 }
 
 // writeTimeoutConn fails an upload that the server has stopped reading. Neither the SDK nor
