@@ -20,6 +20,11 @@ import (
 func (j *Job) keepAccess(l *Loaded, evidence []laterAuth) error {
 	restored := l.Store.Auth().Table()
 	evidence, unproven := l.ancestry().classify(evidence, l.Store.Revision())
+	if !restored.Enabled && !l.Outside.Auth.Enabled {
+		// A backup from before the first password can prove no relation. Even another cluster's
+		// users admit fewer clients than no authentication does.
+		evidence, unproven = append(evidence, unproven...), nil
+	}
 	// A cluster that was restored with j.ReviveAccess is later than the one that revoked the
 	// access, but only has the backup's users again.
 	evidence = slices.DeleteFunc(evidence, func(e laterAuth) bool {
@@ -35,6 +40,7 @@ func (j *Job) keepAccess(l *Loaded, evidence []laterAuth) error {
 	shared = shared.latest(evidence, func(e laterAuth) bool { return !e.isLocal })
 	latest := shared.latest(evidence, func(e laterAuth) bool { return e.isLocal })
 	if j.ReviveAccess {
+		latest = latest.latest(unproven, func(laterAuth) bool { return true })
 		for _, change := range reopenedAccess(restored, latest.Table) {
 			l.Reopens = true
 			j.Plan.Warn("the restore undoes %s: repeat it if that access must stay revoked", change)
