@@ -12,6 +12,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -35,7 +36,7 @@ func TestBehindAProxy(t *testing.T) {
 }
 
 func testBehindAProxy(t *testing.T, scheme string) {
-	s := startServed(t, scheme, "--auto-tls")
+	s := startServed(t, scheme, "--auto-tls="+strconv.FormatBool(scheme == "https"))
 	proxy, connections := newProxy(t, &url.URL{Scheme: scheme, Host: s.client})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

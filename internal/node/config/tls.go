@@ -157,7 +157,7 @@ func (s *builder) checkUnusedCertificate(p tlsPort) error {
 		return nil
 	}
 	problem := fmt.Sprintf("%s traffic is not encrypted despite --%s, because no %[1]s URL uses "+
-		"TLS: use https in --listen-%[1]s-urls", p.kind, flag)
+		"TLS: use https in --%[3]s", p.kind, flag, "listen-"+p.kind+"-urls")
 	isUsed := s.dialsTLS(p) || slices.ContainsFunc(p.metrics, address.Secure)
 	if isUsed || node.Started(vfs.Default, s.Server.DataDir) {
 		s.flags.Warn(problem)
