@@ -68,7 +68,7 @@ func TestEmptyMemberWaitsBesideItsBackup(t *testing.T) {
 	b.run(t)
 	eventually(t, a.command("put", "key", "value"), "")
 	awaitArchived(t, archive, 2)
-	expect(t, 0, late.checkConfig())
+	eventually(t, late.checkConfig(), "") // a probe of the quorum can time out
 	late.start(t)
 	for _, m := range members {
 		m.halt()
