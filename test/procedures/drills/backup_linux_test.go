@@ -328,7 +328,7 @@ func restoreTenant(d *drill) {
 		if d.admin("cluster", "delete", s.name); d.has(archive) {
 			d.createTenant(s, "--from-archive="+s.name, point, reviveAccess)
 		} else {
-			d.createTenant(s, "--from-snapshot="+d.path(s.name+".db"))
+			d.createTenant(s, "--from-snapshot="+d.path(s.name+".db"), reviveAccess)
 		}
 	}
 }
