@@ -76,9 +76,9 @@ func TestBitnamiOffline(t *testing.T) {
 	for _, replicas := range []int{1, 3} {
 		s.upgrade(replicas)
 		s.awaitVoters()
-		// That release grants leases without credentials.
-		_, err := s.machines[replicas-1].request(s.Ctx, "http://127.0.0.1:2379/v3/lease/grant",
-			`{"TTL":60}`)
+		// That release lists the members without credentials.
+		_, err := s.machines[replicas-1].request(s.Ctx,
+			"http://127.0.0.1:2379/v3/cluster/member/list", "{}")
 		must(t, err)
 		s.extraEnv = nil
 	}
