@@ -77,6 +77,8 @@ type sample struct {
 	// quorumGrantBytes is what a quorum of the voters can store, or diskspace.Unlimited if no
 	// voter of that quorum is short of space.
 	quorumGrantBytes int64
+	// yields is set if the member must stop once its disk is full; see mustYield.
+	yields bool
 	// fullSince is the time since which no write may start, or zero.
 	fullSince time.Time
 	// replaced is closed when the next sample has been taken.
@@ -111,10 +113,11 @@ func (d *Disk) Start(tasks *supervisor.Supervisor, cfg DiskConfig) {
 func (d *Disk) Wrote() { chans.Signal(d.sampleDue) }
 
 // AwaitSpace delays the retry of a flush or a write to the Raft log that has found the disk full.
-// It lets the write fail while the member starts or stops, because neither may take forever.
+// It lets the write fail while the member starts or stops, because neither may take forever,
+// and if a witness must take its place.
 func (d *Disk) AwaitSpace(cause error) (mustRetry bool) {
 	stopping := d.stopping.Load()
-	if stopping == nil {
+	if stopping == nil || d.latest.Load().yields {
 		return false
 	}
 	if !d.hasFailedRecently() {

@@ -135,17 +135,19 @@ func (s *sampler) clusterGrants(own diskspace.Headroom) (quorumBytes, leaderByte
 }
 
 // quorumGrant returns the largest grant that a quorum of the reachable voters can store. grants has
-// the members that are short of space. A witness does not count, because it replaces only a voter
-// that is unreachable.
+// the members that are short of space. A witness needs no space.
 func quorumGrant(
 	config group.Configuration, grants map[group.MemberID]int64, isUp func(group.MemberID) bool,
 ) int64 {
-	var holders, short []group.MemberID
+	var short []group.MemberID
+	holders := []group.MemberID{config.Witness}
+	if config.WitnessOutgoing != config.Witness {
+		holders = append(holders, config.WitnessOutgoing)
+	}
 	for _, id := range slices.Concat(config.Voters, config.VotersOutgoing) {
 		_, isShort := grants[id]
-		isWitness := id == config.Witness || id == config.WitnessOutgoing
 		switch {
-		case isWitness || !isUp(id) || slices.Contains(holders, id) || slices.Contains(short, id):
+		case !isUp(id) || slices.Contains(holders, id) || slices.Contains(short, id):
 		case isShort:
 			short = append(short, id)
 		default:
@@ -164,6 +166,21 @@ func quorumGrant(
 		grantBytes = grants[id]
 	}
 	return grantBytes
+}
+
+// mustYield reports whether the other voters are a quorum only with the witness. The witness
+// replaces only a voter that is unreachable, so this member must not stay up with a full disk.
+func (s *sampler) mustYield(now *sample) bool {
+	self := s.cfg.Local
+	if !now.own.IsShort() || now.quorumGrantBytes != diskspace.Unlimited || self.Replica() == nil {
+		return false
+	}
+	config, short := self.MemberTable().Config, s.peers.grants()
+	withSpace := slices.DeleteFunc(slices.Clone(config.Voters), func(id group.MemberID) bool {
+		_, isShort := short[id]
+		return isShort || id == self.ID() || !self.Connected(id)
+	})
+	return config.Witness != 0 && config.IsVoter(self.ID()) && !config.IsQuorum(withSpace...)
 }
 
 // avoidLeading transfers leadership if only a minority is short of space. A leader must store every

@@ -32,3 +32,15 @@ func TestOnlyAQuorumThatIsShortOfSpaceLimitsWrites(t *testing.T) {
 		}
 	}
 }
+
+func TestWitnessStandsInForOneFullDisk(t *testing.T) {
+	config := group.Configuration{Voters: []group.MemberID{1, 2}, Witness: 3}
+	isUp := func(group.MemberID) bool { return true }
+	got := quorumGrant(config, map[group.MemberID]int64{2: 0}, isUp)
+	if got != diskspace.Unlimited {
+		t.Errorf("one full disk limits writes to %d", got)
+	}
+	if got := quorumGrant(config, map[group.MemberID]int64{1: 0, 2: 0}, isUp); got != 0 {
+		t.Errorf("two full disks allow %d", got)
+	}
+}

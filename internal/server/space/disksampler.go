@@ -84,6 +84,7 @@ func (s *sampler) step() {
 	grantBytes := next.own.GrantBytes()
 	var leaderGrantBytes int64
 	next.quorumGrantBytes, leaderGrantBytes = s.clusterGrants(next.own)
+	next.yields = s.mustYield(next)
 	grantBytes = min(grantBytes, next.quorumGrantBytes, leaderGrantBytes)
 	if grantBytes == 0 {
 		next.fullSince = cmp.Or(last.fullSince, next.at)
@@ -139,7 +140,7 @@ func (s *sampler) limitAppends(member *replica.Member, now *sample) {
 	// If no quorum has space, all members reject the writes that add data. The remaining ones, such
 	// as deletes, need this follower, and may use its reserve.
 	isNeeded := now.quorumGrantBytes == 0
-	if !own.IsShort() || isNeeded {
+	if !own.IsShort() || isNeeded || now.yields {
 		s.hasUsedGrace = false
 		member.LimitAppends(diskspace.Unlimited)
 		return
