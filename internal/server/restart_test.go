@@ -200,8 +200,6 @@ func TestReplayedTokenOpensAStreamOnlyIfTheLeaderAcceptsIt(t *testing.T) {
 		m.Auth.ExpireReplayedTokens(uint64(m.store.Position().Index), 0)
 	}
 	valid := login(auth.NewTokenPrefix())
-	// A follower can apply the login before the leader does, whose verdict the test expects.
-	mustSucceed(t)(nil, p.members[1].Local.Barrier(t.Context()))
 	started := p.restart(2)
 	<-started.Ready()
 	for who, want := range map[*auth.Caller]error{&expired: auth.ErrInvalidToken, &valid: nil} {
