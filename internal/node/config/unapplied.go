@@ -40,7 +40,7 @@ var otherProtections = []string{
 	"user-rate-limits", "witness",
 }
 
-// neutralFlag matches the flags of the group Security that restrict nobody.
+// neutralFlag matches the flags of the group Security that restrict no client.
 var neutralFlag = regexp.MustCompile(`client-(cert|key)-file$|^tls-max-version$|-validity$`)
 
 // isProtection reports whether a flag restricts or records access, or guards against data loss.

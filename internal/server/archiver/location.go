@@ -109,7 +109,7 @@ func (l location) recognizes(found archive.Origin) bool {
 }
 
 // followReturn returns l for the archive that was found if the earlier backups have returned to it.
-// That happens when deleted objects are recovered after the leader has begun anew: the first run
+// That happens when deleted objects are recovered after the archive was restarted: the first run
 // then has the new archive's time, because the recovery does not replace newer objects.
 func (l location) followReturn(
 	ctx context.Context, store archive.Store, found archive.Origin,

@@ -38,7 +38,7 @@ func TestLocationProblems(t *testing.T) {
 	}
 }
 
-// TestReturnOfDeletedBackups adds base snapshots to an archive that has begun anew.
+// TestReturnOfDeletedBackups adds base snapshots to an archive that was restarted.
 func TestReturnOfDeletedBackups(t *testing.T) {
 	first, second := time.Unix(1000, 0), time.Unix(2000, 0)
 	dir, err := archive.OpenDirectory(t.TempDir(), true)
