@@ -148,11 +148,14 @@ func (a *Authorizer) identify(c auth.Caller, table *auth.State) (auth.Identity, 
 		}
 		return auth.Identity{}, ErrWouldBlock
 	case c.HasToken:
+		// The position is read first: an entry that is applied in between must not make its own
+		// token look old and missing.
+		applied := a.store.Position().Index
 		if user, ok := a.simple.User(c.Token); ok {
 			return auth.Identity{User: user, Revision: table.Revision()}, nil
 		}
 		index, ok := auth.TokenIndex(c.Token)
-		if ok && index >= uint64(a.store.Position().Index) {
+		if ok && index >= uint64(applied) {
 			// The issuing member may be ahead of this one (a token from etcd holds the index before
 			// its entry). Catch up before deciding whether the token is valid.
 			return auth.Identity{}, ErrWouldBlock

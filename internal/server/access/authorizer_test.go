@@ -91,6 +91,28 @@ func TestChangedPasswordEndsOnlyStreamsThatUsedIt(t *testing.T) {
 	}
 }
 
+// applyingStore applies entries whenever its position is read.
+type applyingStore struct {
+	Store
+	apply func()
+}
+
+func (s applyingStore) Position() group.Position {
+	s.apply()
+	return s.Store.Position()
+}
+
+func TestTokenThatIsAppliedDuringItsCheckIsValid(t *testing.T) {
+	a, s := newAuthorizer(t, false)
+	token := auth.NewTokenPrefix() + ".4"
+	a.store = applyingStore{s, func() {
+		a.Tokens().Apply([]auth.TokenChange{{Token: token, User: auth.Root}})
+	}}
+	if !a.IsTokenValid(token) {
+		t.Error("the token was rejected")
+	}
+}
+
 func TestCommonNameRequiresClientCertAuth(t *testing.T) {
 	for enabled, want := range map[bool]error{true: nil, false: auth.ErrUserEmpty} {
 		a, _ := newAuthorizer(t, enabled)
