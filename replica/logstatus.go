@@ -12,6 +12,8 @@ type LogStatus struct {
 	// Last is the last entry in the member's log, whether or not it is committed.
 	Last     Index
 	LastTerm Term
+	// LastAtStart is the value of Last before the member received any entry in this process.
+	LastAtStart Index
 	// Durable is the index up to which the state machine is durable. After a crash, replay starts
 	// there. DurableTerm is zero if that entry is no longer in the log.
 	Durable     Index
@@ -26,7 +28,10 @@ type LogStatus struct {
 
 // LogStatus returns the status of the member's log. It takes the log's lock.
 func (m *Member) LogStatus() LogStatus {
-	s := LogStatus{Durable: m.cfg.StateMachine.DurableIndex(), LastContact: m.driver.LastContact()}
+	s := LogStatus{
+		LastAtStart: m.driver.LastAtStart(), Durable: m.cfg.StateMachine.DurableIndex(),
+		LastContact: m.driver.LastContact(),
+	}
 	if last, err := m.log.LastIndex(); err == nil {
 		s.Last, s.LastTerm = Index(last), m.termAt(Index(last))
 	}

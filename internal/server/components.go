@@ -89,8 +89,7 @@ func (s *Server) registerPeerServices(r grpc.ServiceRegistrar) {
 // startOwnTasks starts the tasks that take the member from its start to its stop.
 func (s *Server) startOwnTasks(tasks *supervisor.Supervisor) {
 	etcd := s.Local.Etcd()
-	stored := s.Local.LogStatus().Last
-	tasks.Go(func(ctx context.Context) { s.runPublish(ctx, etcd, stored) })
+	tasks.Go(func(ctx context.Context) { s.runPublish(ctx, etcd) })
 	tasks.Go(s.runStopWatcher)
 	if s.cfg.Logical == nil {
 		tasks.GoAfterCutover(s.runRenameOldCopies)

@@ -16,12 +16,11 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/replica"
-	"github.com/kvorum/kvorum/replica/group"
 )
 
 // runPublish publishes this member and then marks it as ready. etcd is nil unless the member
-// started in an etcd cluster. stored is the last index of its Raft log at the start.
-func (s *Server) runPublish(ctx context.Context, etcd engine.Etcd, stored group.Index) {
+// started in an etcd cluster.
+func (s *Server) runPublish(ctx context.Context, etcd engine.Etcd) {
 	if etcd != nil && !etcd.AwaitSafeToPublish(ctx) || !s.publish(ctx) {
 		return
 	}
@@ -50,7 +49,7 @@ func (s *Server) runPublish(ctx context.Context, etcd engine.Etcd, stored group.
 	s.Local.Setup.Open()
 	s.warnOfUnknownLimitedUsers()
 	s.migrator.LogEtcdRelease()
-	s.Auth.ExpireReplayedTokens(uint64(stored), s.Local.RequestTimeout())
+	s.expireReplayedTokens()
 	s.markOldCopiesSuperseded()
 	s.Local.MarkReady()
 	// After the cutover from etcd, publish again, now with the disk ID.

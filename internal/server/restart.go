@@ -21,8 +21,7 @@ func (s *Server) awaitReplay() {
 		s.accessUnconfirmed.Store(true)
 		return
 	}
-	// The replay has issued tokens again that may have expired long ago.
-	s.Auth.ExpireReplayedTokens(uint64(s.Local.LogStatus().Last), s.Local.RequestTimeout())
+	s.expireReplayedTokens()
 	changes, err := s.unconfirmedChangesAccess()
 	if err != nil {
 		s.cfg.Logger.Warn("failed to check the unconfirmed entries of the Raft log", "error", err)
@@ -32,6 +31,13 @@ func (s *Server) awaitReplay() {
 		s.cfg.Logger.Warn("the last entries of the Raft log may change users or permissions; " +
 			"clients are served once a leader has confirmed those entries")
 	}
+}
+
+// expireReplayedTokens ends the tokens that the member has applied while starting, because they may
+// have expired long ago. The leader's entries arrive during the replay, so the current end of the
+// Raft log would count a new token among the old ones.
+func (s *Server) expireReplayedTokens() {
+	s.Auth.ExpireReplayedTokens(uint64(s.Local.LogStatus().LastAtStart), s.Local.RequestTimeout())
 }
 
 // unconfirmedChangesAccess reports whether an unconfirmed entry may change users or permissions.

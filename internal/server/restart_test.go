@@ -202,6 +202,8 @@ func TestReplayedTokenOpensAStreamOnlyIfTheLeaderAcceptsIt(t *testing.T) {
 	valid := login(auth.NewTokenPrefix())
 	started := p.restart(2)
 	<-started.Ready()
+	// A fast leader sends both tokens before Open gets this far.
+	started.awaitReplay()
 	for who, want := range map[*auth.Caller]error{&expired: auth.ErrInvalidToken, &valid: nil} {
 		stream := started.Auth.NewStreamAccess(auth.WithCaller(t.Context(), *who))
 		if err := stream.Allow((*auth.State).RequireUser); !errors.Is(err, want) {

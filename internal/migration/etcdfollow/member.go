@@ -217,7 +217,9 @@ func (m *Member) LogStatus() replica.LogStatus {
 		return group.Term(term)
 	}
 	last, _ := m.wal.LastIndex() // never fails
-	s := replica.LogStatus{Last: group.Index(last), Durable: m.cfg.Store.DurableIndex()}
+	s := replica.LogStatus{
+		Last: group.Index(last), LastAtStart: m.restart.last, Durable: m.cfg.Store.DurableIndex(),
+	}
 	s.LastTerm, s.DurableTerm = termAt(s.Last), termAt(s.Durable)
 	if at := m.contact.Load(); at != 0 {
 		s.LastContact = time.Unix(0, at)

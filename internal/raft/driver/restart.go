@@ -50,6 +50,9 @@ func discardUnprovenCommit(log Log, proven group.Index) error {
 // be committed before its restart, or cannot apply them until its state is repaired.
 func (m *Member) Replayed() <-chan struct{} { return m.restart.replayed }
 
+// LastAtStart returns the index of the last entry that the member found in its Raft log.
+func (m *Member) LastAtStart() group.Index { return m.restart.last.Index }
+
 // signalReplayed closes the channel of Replayed when that is due, and then makes a sole voter
 // campaign. Only New and the loop may call it.
 func (m *Member) signalReplayed() {
