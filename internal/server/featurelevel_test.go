@@ -3,6 +3,8 @@ package server
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,7 +36,6 @@ func TestFeatureLevelWaitsForAllMembers(t *testing.T) {
 	s, m := newTestServer(t)
 	var peering transport.Config
 	s.handshaker.Configure(&peering, nil)
-	old := transport.Greeting{From: 0xb}
 	for _, step := range []struct {
 		name string
 		peer *memberspb.Features
@@ -58,9 +59,10 @@ func TestFeatureLevelWaitsForAllMembers(t *testing.T) {
 			t.Errorf("%s: level %d after %d proposals, want %d", step.name, got, m.proposed,
 				step.want)
 		}
-		if err := peering.Admit(old); (err != nil) != (step.want > 0) {
-			t.Errorf("%s: handshake of an older release: %v", step.name, err)
-		}
+	}
+	old := transport.Greeting{From: 0xb, Level: store.MaxFeatureLevel - 1}
+	if err := peering.Admit(old); err == nil {
+		t.Error("a release below the cluster's level was admitted")
 	}
 	current := transport.Greeting{From: 0xb, Level: store.MaxFeatureLevel}
 	if err := peering.Admit(current); err != nil {
@@ -121,6 +123,36 @@ func TestFirstFeatureLevelTimeout(t *testing.T) {
 		s.upgrade.DecideFirstLevel(t.Context())
 		if got := s.Local.FeatureLevel(); got != store.MaxFeatureLevel {
 			t.Errorf("slow disk: level %d", got)
+		}
+	})
+}
+
+func TestPeerBeforeTheOldestReleaseIsRejected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := newTestServer(t)
+		var peering transport.Config
+		s.handshaker.Configure(&peering, nil)
+		for _, step := range []struct {
+			release  string
+			level    uint64
+			rejected bool
+		}{{"0.4.0", 3, true}, {"0.6.0", 4, false}, {"0.5.0", 4, true}, {"0.7.0", 5, false}} {
+			s.Local.Peers = fakePeers{answer: func(_ string, reply any) error {
+				b, err := json.Marshal(monitor.MemberView{ID: "b", Kvorum: step.release})
+				reply.(*wrapperspb.BytesValue).Value = b
+				return err
+			}}
+			greeting := transport.Greeting{From: 0xb, Level: step.level}
+			_ = peering.Admit(greeting) // the first handshake may only start a query
+			for _, g := range []transport.Greeting{{From: 0xb, Again: true}, greeting} {
+				synctest.Wait()
+				err := peering.Admit(g)
+				rejected := strings.Contains(fmt.Sprint(err), "upgrade all members to 0.6.0 first")
+				if rejected != step.rejected || (err != nil) != rejected {
+					t.Errorf("%s, %+v: %v", step.release, g, err)
+				}
+			}
+			time.Sleep(2 * s.Local.ElectionTimeout())
 		}
 	})
 }

@@ -59,6 +59,7 @@ func (s *Server) assemble(have datadir.Identity) (err error) {
 	}
 	s.Maintenance, s.Snapshots = s.newMaintenance(), s.newSnapshots()
 	s.Monitor = s.newMonitor(counted)
+	s.handshaker.ReleaseOf = s.Monitor.ReleaseOf
 	s.preference, s.upgrade = s.newPreference(), s.newUpgrade()
 	s.pacer = snapshotPacer{
 		fixed: c.Tuning.SnapshotSendRate, store: s.store, rates: s.Monitor.Meter.Rates,

@@ -41,6 +41,8 @@ type Handshaker struct {
 	AdvertiseClientURLs []string
 	// PeerIsAhead receives the greeting of a peer that has a newer configuration.
 	PeerIsAhead func(transport.Greeting)
+	// ReleaseOf queries a peer for its Kvorum release.
+	ReleaseOf func(context.Context, group.MemberID) (string, error)
 
 	// initial is nil if it is unknown or irrelevant. It is set before the transport starts.
 	initial *initialState
@@ -49,6 +51,7 @@ type Handshaker struct {
 	startup  startupBarrier
 	behind   leftBehindState
 	foreign  foreignPeers
+	releases releases
 	// behindEmpty replaces behind until the member has data.
 	behindEmpty leftBehindState
 	// mismatched has the group.MemberID of each peer whose last handshake showed another initial
@@ -100,8 +103,8 @@ func (h *Handshaker) admit(g transport.Greeting) error {
 		return fmt.Errorf("member %s is not in the cluster: add it with kvorum member add, then "+
 			"start it with --join or --initial-cluster-state existing", from)
 	}
-	if g.Again {
-		return nil
+	if err := h.checkRelease(g); err != nil || g.Again {
+		return err
 	}
 	if err := h.checkPeerLevel(g); err != nil {
 		return err

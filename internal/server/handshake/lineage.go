@@ -68,12 +68,11 @@ func isSoughtAsOriginal(t store.MemberTable, g transport.Greeting) bool {
 }
 
 // joinedFormerCluster reports whether an unknown peer without data was added before a recovery.
-// Only the leader's table can show that. Even that can be briefly outdated, so the result is false
-// for older releases, which stop at the first report.
+// Only the leader's table can show that. Even that can be briefly outdated, so the peer does not
+// stop at the first report.
 func (h *Handshaker) joinedFormerCluster(t store.MemberTable, g transport.Greeting) bool {
-	const minLevel = 3
-	return !g.Again && g.Knows == 0 && g.Level >= minLevel && t.Lineage != "" &&
-		!t.IsRehearsal() && h.Local.ServedFor() > 0 && h.Local.Leadership().Role == replica.Leader
+	return !g.Again && g.Knows == 0 && t.Lineage != "" && !t.IsRehearsal() &&
+		h.Local.ServedFor() > 0 && h.Local.Leadership().Role == replica.Leader
 }
 
 // leftBehindState tracks reports that the cluster was re-created without this member. It is safe

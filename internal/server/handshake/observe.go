@@ -20,6 +20,13 @@ func (h *Handshaker) Observe() (all []health.Observation) {
 			all = append(all, health.Observation{Code: health.ForeignPeer, Subject: id.String()})
 		}
 	}
+	if names := h.outdatedPeers(); len(names) > 0 && !h.Local.HasLeader() {
+		return append(all, health.Observation{
+			Code: health.Waiting,
+			Detail: "the release of " + strings.Join(names, ", ") + " is too old for this " +
+				"member: " + outdatedRemedy,
+		})
+	}
 	if names := h.mismatchedPeers(); len(names) > 0 && !h.Local.HasLeader() {
 		return append(all, health.Observation{
 			Code: health.Waiting,

@@ -22,6 +22,7 @@ import (
 	"github.com/kvorum/kvorum/internal/server/peerrpc"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 const (
@@ -225,6 +226,17 @@ func (s *Service) PeerViews(ctx context.Context) []MemberView {
 	return s.queryViews(ctx, false)
 }
 
+// ReleaseOf queries a peer for its Kvorum release. It takes at most ViewTimeout.
+func (s *Service) ReleaseOf(ctx context.Context, id group.MemberID) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, ViewTimeout)
+	defer cancel()
+	view, err := s.fetchView(ctx, store.Member{ID: id}, false)
+	if err != nil {
+		return "", err
+	}
+	return view.Kvorum, nil
+}
+
 func (s *Service) queryViews(ctx context.Context, withFacts bool) []MemberView {
 	var others []store.Member
 	for _, m := range s.Local.Members() {
@@ -288,7 +300,7 @@ func decodeView(b []byte) (MemberView, error) {
 	return v, nil
 }
 
-// peerView serves a member's view. Releases up to 0.3.0 neither send nor read withFacts.
+// peerView serves a member's view.
 func (s *Service) peerView(
 	ctx context.Context, withFacts *wrapperspb.BoolValue,
 ) (*wrapperspb.BytesValue, error) {
