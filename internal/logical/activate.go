@@ -150,9 +150,6 @@ func isImportLost(e *Entry, machines []*machineStatus) bool {
 		case s.err != nil, report.Version != e.Version, report.isFailing():
 			// The machine may have a voter that has yet to start.
 			return false
-		case id != 0 && report.Voters == nil:
-			// Release 0.3.0 does not report the voters.
-			return false
 		default:
 			running[id] = true
 		}

@@ -90,7 +90,6 @@ func TestDecisionOnGivingUpAnImport(t *testing.T) {
 	}{
 		"slow election": {zones: "??", b: member(1)},
 		"copied":        {zones: "??", a: member(1)},
-		"release 0.3.0": {zones: "??", a: member()},
 		"full disk":     {zones: "??", b: clusterStatus{Problem: "full"}, fault: true},
 		"down":          {zones: "?!", fault: true},
 		"not a member":  {zones: "?", fault: true},

@@ -38,7 +38,7 @@ import (
 // then carries the client's decrypted bytes in both directions.
 //
 // Only the member can tell a client to reconnect without failing a request. A machine that stops
-// therefore sends a header with Drain, on a new connection. Release 0.3.0 closes that connection.
+// therefore sends a header with Drain, on a new connection.
 const (
 	// PeerMark is the portmux.Config.Mark of the root's peer ports.
 	PeerMark        = "\x00kvorum-logical\n"
@@ -70,8 +70,7 @@ type forwardHeader struct {
 	// With Sole, it concerns only the clusters that the sender believes to run alone.
 	Dismissals bool `json:"dismissals,omitempty"`
 	Sole       bool `json:"sole,omitempty"`
-	// LeftBehind, the sender's member of the root, requests that of gate.firstRevisions. Release
-	// 0.4.0 closes the connection.
+	// LeftBehind, the sender's member of the root, requests that of gate.firstRevisions.
 	LeftBehind group.MemberID `json:"leftBehind,omitempty"`
 }
 

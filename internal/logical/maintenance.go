@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -14,7 +13,6 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/api/etcd"
-	"github.com/kvorum/kvorum/internal/server/peerrpc"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -117,11 +115,7 @@ func (s *service) maintain(
 	if err == nil {
 		err = json.Unmarshal(data, &result)
 	}
-	switch {
-	case errors.Is(err, peerrpc.ErrNoReport):
-		return result, rejected("machine %s runs an earlier release: upgrade it, or use the "+
-			"cluster's own port", host.name)
-	case err != nil:
+	if err != nil {
 		return result, fmt.Errorf("%w: machine %s: %w", replica.ErrUnknown, host.name, err)
 	}
 	return result, status.Error(result.Code, result.Message)

@@ -295,7 +295,7 @@ func needsMachine(e *Entry, machines []*machineStatus, id group.MemberID) bool {
 			others++
 		}
 	}
-	// Only the leader reports a voter that is down. Earlier releases do not.
+	// Only the leader reports a voter that is down.
 	voters = max(voters, len(e.Machines), len(votersOfLeader(e, machines)))
 	return !quorum.Reached(others, voters, false)
 }

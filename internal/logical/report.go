@@ -56,7 +56,7 @@ type machineStatus struct {
 	Drains uint64 `json:",omitempty"`
 	// ReservedQuota is the machine's default quota if it has Hosting.ReserveQuotas, or else 0.
 	ReservedQuota int64 `json:",omitempty"`
-	// Capacity is nil unless it was requested from release 0.4.0 or later.
+	// Capacity is nil unless it was requested.
 	Capacity *clusterspb.MachineCapacity `json:",omitempty"`
 	// GrowthBytes, set with Capacity, estimates the memory that its members have yet to take.
 	GrowthBytes int64 `json:",omitempty"`
@@ -91,7 +91,7 @@ type clusterStatus struct {
 	Waiting bool   `json:",omitempty"`
 	// Member is nil unless the machine has a member or should have one.
 	Member *clusterspb.LogicalMember `json:",omitempty"`
-	// Facts is nil unless it was requested from a running member of release 0.4.0 or later.
+	// Facts is nil unless it was requested from a running member.
 	Facts *health.Member `json:",omitempty"`
 	// Archive is zero unless a member runs, or a deletion has stopped it.
 	Archive archiveProgress `json:",omitzero"`
@@ -105,9 +105,9 @@ type clusterStatus struct {
 	Members     []group.MemberID `json:",omitempty"`
 	ConfigIndex uint64           `json:",omitempty"`
 	// Voters is reported by any running member for statusQuery.Lineage. For other queries, it is
-	// reported by the leader of an active cluster (since release 0.5.0), and by any running member
-	// of a cluster that is being created, or is deleted and copying outside a joint configuration.
-	// Release 0.3.0 never reports it. It is nil only if it is not reported; see votersOf.
+	// reported by the leader of an active cluster, and by any running member of a cluster that is
+	// being created, or is deleted and copying outside a joint configuration. It is nil only if it
+	// is not reported; see votersOf.
 	Voters []group.MemberID `json:",omitzero"`
 	// Lineage is the member's lineage ID, if it was requested.
 	Lineage string `json:",omitempty"`

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/server/peerrpc"
 	"github.com/kvorum/kvorum/internal/startup"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/chans"
@@ -125,9 +124,6 @@ func (r *runner) describeReplacement(e *Entry, verdict replacementVerdict) start
 	switch verdict {
 	case noLeaderToJoin:
 		out.Refusal = "the cluster has no leader: start its other machines"
-	case leaderCannotProve:
-		out.Refusal = "upgrade the leader's machine, whose release cannot prove that the cluster " +
-			"has this member's data"
 	case tooManyReplacements:
 		out.Refusal = fmt.Sprintf("it has been replaced %d times; check the disk, and delete the "+
 			"old directories in %s", maxOldDirectories, r.files.clusterDir(e))
@@ -142,8 +138,7 @@ func (r *runner) observeLeader(e *Entry) (p bootstrap.LogPosition, found bool) {
 		return p, false
 	}
 	data, err := r.roster.root().Reports.Report(r.ctx, leader.id, historyReport, encode(e.ID))
-	older := errors.Is(err, peerrpc.ErrNoReport) // release 0.3.0
-	found = older || json.Unmarshal(data, &p) == nil && p.History != nil
+	found = err == nil && json.Unmarshal(data, &p) == nil && p.History != nil
 	return p, found
 }
 

@@ -61,13 +61,11 @@ const (
 // Members and a ConfigIndex.
 func standingOf(id group.MemberID, before, after store.MemberTable, report clusterStatus) standing {
 	hasData := before.ConfigIndex != 0
-	// An empty Lineage is either that of a cluster that was never recovered, or not reported, as by
-	// release 0.3.0. A member that reports it for statusQuery.Lineage also reports non-nil Voters.
-	reportsLineage := report.Voters != nil
 	listed := slices.Contains(report.Members, id)
 	switch {
-	case hasData && reportsLineage && report.Lineage != before.Lineage:
-		// Only the catalog decides whether a recovery replaces this member's data.
+	case hasData && report.Voters != nil && report.Lineage != before.Lineage:
+		// Only the catalog decides whether a recovery replaces this member's data. A report has
+		// Voters whenever it includes the lineage.
 		return notStranded
 	case report.ConfigIndex <= uint64(before.ConfigIndex):
 		// The report is not newer than the member's own configuration.
@@ -121,7 +119,6 @@ func (e *Entry) isFounder(machine string, peerURLs []string) bool {
 }
 
 // withLeader returns f with the facts that a cluster's leader reports about the stopped member id.
-// The leader's History is nil if it runs release 0.3.0.
 func withLeader(
 	f startup.Facts, e *Entry, id group.MemberID, leader bootstrap.LogPosition,
 ) startup.Facts {
@@ -130,16 +127,12 @@ func withLeader(
 
 	// A copy that cannot run does not show its lineage, but a recovery also starts a new log.
 	own := f.Disk.Holdings.History
-	comparable := own != nil && leader.History != nil
-	if e.wasRecovered() && comparable && leader.History.Shared(*own) == 0 {
+	if e.wasRecovered() && own != nil && leader.History.Shared(*own) == 0 {
 		f.Superseded = recovered
 	}
 
 	switch {
 	case slices.Contains(leader.Removed, id):
-		f.Cluster.Dismissed = true
-	case leader.History == nil:
-		// Release 0.3.0 reports no removals. Without a history, files are at most set aside.
 		f.Cluster.Dismissed = true
 	case f.Superseded == recovered:
 		// The leader must belong to the recovery, and not to another history that was given up.
@@ -158,7 +151,6 @@ type replacementVerdict int
 const (
 	replacementGranted  replacementVerdict = iota
 	noLeaderToJoin                         // the files may be among the last copies
-	leaderCannotProve                      // intact files, and a leader without a history
 	tooManyReplacements                    // the disk is probably failing
 )
 
@@ -167,8 +159,6 @@ func judgeReplacement(f startup.Facts, directories int) replacementVerdict {
 	switch {
 	case !f.Cluster.Quorum:
 		return noLeaderToJoin
-	case f.Cluster.History == nil && f.Disk.Holdings.Intact:
-		return leaderCannotProve
 	case directories > maxOldDirectories:
 		return tooManyReplacements
 	}

@@ -56,7 +56,7 @@ func TestDecisionOnAStrandedMember(t *testing.T) {
 		"still joining":            {0, 0, 0, report(6, "own", 1, 2), notStranded},
 		"an old copy of a founder": {1, 5, 5, report(6, "own", 1, 2), predatesOthers},
 		"a founder that has grown": {1, 5, 6, report(6, "own", 1, 2), notStranded},
-		"release 0.3.0": {
+		"no lineage in the report": {
 			3, 5, 5, clusterStatus{ConfigIndex: 6, Members: []group.MemberID{2}}, removedByOthers,
 		},
 	} {
@@ -124,7 +124,6 @@ func TestDecisionOnALeadersReport(t *testing.T) {
 		"removed": {
 			plain, own, leader{History: own, Removed: []group.MemberID{1}}, "", "", true,
 		},
-		"release 0.3.0":    {recovery, own, leader{}, "", "", true},
 		"never joined":     {plain, nil, leader{History: own}, neverJoined, neverJoined, true},
 		"an unrelated log": {plain, own, leader{History: other}, "", "", false},
 		"a recovery": {
@@ -156,18 +155,14 @@ func TestDecisionOnReplacingAMember(t *testing.T) {
 	current := startup.Cluster{Quorum: true, History: new(history.History)}
 	for name, c := range map[string]struct {
 		cluster     startup.Cluster
-		intact      bool
 		directories int
 		want        replacementVerdict
 	}{
-		"a leader":               {current, true, maxOldDirectories, replacementGranted},
-		"no leader":              {startup.Cluster{}, false, 1, noLeaderToJoin},
-		"release 0.3.0, intact":  {startup.Cluster{Quorum: true}, true, 1, leaderCannotProve},
-		"release 0.3.0, damaged": {startup.Cluster{Quorum: true}, false, 1, replacementGranted},
-		"a failing disk":         {current, false, maxOldDirectories + 1, tooManyReplacements},
+		"a leader":       {current, maxOldDirectories, replacementGranted},
+		"no leader":      {startup.Cluster{}, 1, noLeaderToJoin},
+		"a failing disk": {current, maxOldDirectories + 1, tooManyReplacements},
 	} {
 		f := startup.Facts{Cluster: c.cluster}
-		f.Disk.Holdings.Intact = c.intact
 		if got := judgeReplacement(f, c.directories); got != c.want {
 			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}

@@ -194,7 +194,7 @@ func (d divergence) copyOn(s *machineStatus, expected []string) copyKind {
 		return noCopy
 	case e.Active() && report.Voters == nil:
 		// The survey of a merge sets statusQuery.Lineage, for which followers report Voters too. So
-		// the member is stopped or runs release 0.3.0, and its history is unknown.
+		// the member is stopped, and its history is unknown.
 		return unknownCopy
 	}
 	return voterCopy

@@ -244,10 +244,10 @@ func (s *starter) observeSlot(ctx context.Context, o *observation, cluster *boot
 	}
 	if s.disk.State == startup.Removed {
 		position, err := s.peerClient().Position(ctx, cluster.Address())
-		older := errors.Is(err, errors.ErrUnsupported) || err == nil && position.Clusters == nil
-		c.History, c.Quorum = position.History, c.Quorum && (err == nil || older)
+		isEtcd := errors.Is(err, errors.ErrUnsupported) // it reports only its current members
+		c.History, c.Quorum = position.History, c.Quorum && (err == nil || isEtcd)
 		c.Dismissed = slices.Contains(position.Removed, s.identity.Member) ||
-			older && !slices.ContainsFunc(cluster.Members, func(m bootstrap.Member) bool {
+			isEtcd && !slices.ContainsFunc(cluster.Members, func(m bootstrap.Member) bool {
 				return m.ID == uint64(s.identity.Member)
 			})
 		c.Foreign = cluster.ID != s.identity.Cluster

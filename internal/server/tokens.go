@@ -12,8 +12,8 @@ func (s *Server) reportToken(token []byte) (any, error) {
 	return s.Auth.IsTokenValid(string(token)), nil
 }
 
-// isExpiredOnLeader implements access.Config.Expired. Without a response, as from an older release,
-// the token is accepted, as etcd would.
+// isExpiredOnLeader implements access.Config.Expired. Without a response, the token is accepted,
+// as etcd would.
 func (s *Server) isExpiredOnLeader(ctx context.Context, token string) bool {
 	report, err := s.Reports.Report(ctx, s.Local.Leadership().Leader, tokenReport, token)
 	var valid bool

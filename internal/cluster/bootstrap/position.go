@@ -16,8 +16,7 @@ import (
 const PositionPath = "/position"
 
 const (
-	// historiesParameter requests ClusterPosition.History. Those of many clusters would exceed
-	// MaxResponseBytes, which is the limit of releases up to 0.3.0.
+	// historiesParameter makes releases 0.6.0 and 0.7.0 include ClusterPosition.History.
 	historiesParameter = "histories"
 	// maxPositionBytes has space for the longest history of every logical cluster.
 	maxPositionBytes = 16 << 20
@@ -37,7 +36,7 @@ type LogPosition struct {
 	InitialRevision int64 `json:"initialRevision,omitempty"`
 	// InitialHash is the rolling hash at that point, or 0 if unknown.
 	InitialHash uint64 `json:"initialHash,omitempty"`
-	// Name is the name of the member. Releases up to 0.3.0 omit it.
+	// Name is the name of the member.
 	Name string `json:"name,omitempty"`
 	// Corrupt is set if a CORRUPT alarm names the member.
 	Corrupt bool `json:"corrupt,omitempty"`
@@ -47,20 +46,18 @@ type LogPosition struct {
 	LogDamaged bool `json:"logDamaged,omitempty"`
 	// ArchiveAhead is set if the archive has committed entries that the cluster has lost.
 	ArchiveAhead bool `json:"archiveAhead,omitempty"`
-	// History is nil for releases up to 0.2.0.
+	// History identifies the entries of the Raft log.
 	History *history.History `json:"history,omitempty"`
-	// Removed lists the former members, and Lineage identifies the last recovery. Releases up to
-	// 0.3.0 report neither.
+	// Removed lists the former members, and Lineage identifies the last recovery.
 	Removed []group.MemberID `json:"removed,omitempty"`
 	Lineage string           `json:"lineage,omitempty"`
-	// Witness is nil if the cluster has never had one, and for releases up to 0.3.0. WitnessVotes
-	// is false while it is suspended.
+	// Witness is nil if the cluster has never had one. WitnessVotes is false while it is
+	// suspended.
 	Witness      *store.WitnessSetting `json:"witness,omitempty"`
 	WitnessVotes bool                  `json:"witnessVotes,omitempty"`
 	// Empty is set, instead of the fields above, by a starting member that has no data.
 	Empty bool `json:"empty,omitempty"`
-	// Clusters describes the logical clusters of which the machine has data, by ID. It is nil for
-	// releases up to 0.3.0.
+	// Clusters describes the logical clusters of which the machine has data, by ID.
 	Clusters map[uint64]ClusterPosition `json:"clusters"`
 }
 
@@ -84,14 +81,8 @@ type ClusterPosition struct {
 	Voters       map[group.MemberID]string `json:"voters,omitempty"`
 }
 
-// ServeHTTP responds to a request for PositionPath. It may modify p.Clusters.
-func (p LogPosition) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if !r.URL.Query().Has(historiesParameter) {
-		for id, c := range p.Clusters {
-			c.History = nil
-			p.Clusters[id] = c
-		}
-	}
+// ServeHTTP responds to a request for PositionPath.
+func (p LogPosition) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(p)
 }
@@ -103,7 +94,7 @@ func (a PeerClient) Position(ctx context.Context, at Address) (p LogPosition, er
 	url := at.URL + PositionPath + "?" + historiesParameter
 	status, _, err := get(ctx, a.client(at), url, maxPositionBytes, &p)
 	if status == http.StatusNotFound {
-		return p, fmt.Errorf("%w: the member runs an older release, and reports no log position",
+		return p, fmt.Errorf("%w: the member runs etcd, which reports no log position",
 			errors.ErrUnsupported)
 	}
 	if err == nil && (status != http.StatusOK || p.Member == 0) {

@@ -23,14 +23,9 @@ func TestPositionOfManyClusters(t *testing.T) {
 		p.ServeHTTP(w, r)
 	}))
 	defer peer.Close()
-	// The first request is that of release 0.3.0.
-	for query, limit := range map[string]int{
-		"": MaxResponseBytes, "?" + historiesParameter: maxPositionBytes,
-	} {
-		var p LogPosition
-		_, _, err := get(t.Context(), peer.Client(), peer.URL+PositionPath+query, limit, &p)
-		if got := p.Clusters[0].History; err != nil || (got == nil) != (query == "") {
-			t.Errorf("query %q: got %v, %v", query, got, err)
-		}
+	var p LogPosition
+	_, _, err := get(t.Context(), peer.Client(), peer.URL+PositionPath, maxPositionBytes, &p)
+	if err != nil || p.Clusters[0].History == nil {
+		t.Errorf("got %v, %v", p.Clusters[0].History, err)
 	}
 }

@@ -128,7 +128,7 @@ func (m *Member) probe(id group.MemberID, urls []string) Peer {
 		case err != nil:
 		case marker == nil:
 			return Peer{ID: id, Kind: Etcd, Reachable: true, Version: v.Server}
-		case marker.Cluster != m.cfg.Cluster, marker.Member != 0 && marker.Member != uint64(id):
+		case marker.Cluster != m.cfg.Cluster, marker.Member != uint64(id):
 		case marker.CutOver:
 			return Peer{ID: id, Kind: Native, Reachable: true}
 		default:

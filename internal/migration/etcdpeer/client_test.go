@@ -28,17 +28,15 @@ func TestVersionIdentifiesThePeer(t *testing.T) {
 			}
 		}
 		plain := respond(`{"etcdserver":"3.6.4","etcdcluster":"3.5.0"}`)
-		list := respond(`[{"id":1}]`)
 		type routes = map[string]http.HandlerFunc
 		for host, c := range map[string]struct {
 			routes routes
 			want   string // empty for an error
 		}{
-			"etcd":      {routes{versionPath: plain, probingPath: plain}, "3.6.4 3.5.0 etcd"},
+			"etcd":      {routes{versionPath: plain}, "3.6.4 3.5.0 etcd"},
 			"following": {routes{versionPath: following("3.5.0")}, "3.5.0 3.5.0 1 2 false"},
 			"undecided": {routes{versionPath: following("")}, "3.0.0 not_decided 1 2 false"},
-			"older":     {routes{versionPath: plain, membersPath: list}, "3.6.4 3.5.0 c1 0 true"},
-			"stopping":  {routes{versionPath: plain, membersPath: list, "/": Unavailable}, ""},
+			"stopping":  {routes{"/": Unavailable}, ""},
 			"escapes":   {routes{"/": respond(`{"etcdserver":"3.5.0\u001b"}`)}, ""},
 			"oversized": {routes{"/": respond(`{"etcdserver":"3.5.0"}` +
 				strings.Repeat(" ", maxResponseBytes))}, ""},

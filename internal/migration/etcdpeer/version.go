@@ -32,7 +32,7 @@ type Version struct {
 
 // Marker identifies a Kvorum member to other Kvorum members. etcd ignores it.
 type Marker struct {
-	// Cluster and Member are the IDs. Member is 0 for a release that sends no marker.
+	// Cluster and Member are the IDs.
 	Cluster uint64 `json:"cluster"`
 	Member  uint64 `json:"member"`
 	// CutOver is true if the member uses Kvorum's native protocol.
@@ -101,21 +101,6 @@ func (c *Client) Version(ctx context.Context, peerURL string) (Version, error) {
 		if json.Unmarshal([]byte(marker), v.Kvorum) != nil || v.Kvorum.Cluster == 0 {
 			return Version{}, r.unexpected()
 		}
-		return v, nil
 	}
-	// Older Kvorum releases send no marker. Unlike etcd, they have no probing endpoint.
-	switch r, err = c.get(ctx, peerURL, probingPath); {
-	case err != nil:
-		return Version{}, err
-	case r.status == http.StatusOK:
-		return v, nil
-	case r.status != http.StatusNotFound:
-		return Version{}, r.unexpected()
-	}
-	cluster, _, err := c.Members(ctx, peerURL)
-	if err != nil {
-		return Version{}, err
-	}
-	v.Kvorum = &Marker{Cluster: cluster, CutOver: true}
 	return v, nil
 }

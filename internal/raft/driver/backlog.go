@@ -14,8 +14,7 @@ import (
 // every heartbeat and every response to one.
 //
 // A backlog alone is no fault: a large command or a slow disk model delays all members alike. The
-// decisions therefore compare two members, and use one rule for it; see trails. Only for a follower
-// of an older release, which reports nothing, does fasterFollower assume an age. They affect only
+// decisions therefore compare two members, and use one rule for it; see trails. They affect only
 // availability. docs/internals/decisions/0038-apply-progress.md has the alternatives.
 
 // trails reports whether a member whose backlog is age ticks old does clearly worse than one whose
@@ -80,8 +79,7 @@ func (b *backlog) age() int {
 	return b.ticks - b.marks[0].tick
 }
 
-// stamp adds the backlog to a heartbeat or its response. Raft uses neither field in these messages,
-// so a release without reports ignores them.
+// stamp adds the backlog to a heartbeat or its response. Raft uses neither field in these messages.
 func (b *backlog) stamp(m *raftpb.Message) {
 	if carriesBacklog(m) {
 		m.Index = b.sentApplied
@@ -147,7 +145,7 @@ func (all *backlogReports) expire(before int) {
 	*all = slices.DeleteFunc(*all, func(p peerBacklog) bool { return p.receivedTick < before })
 }
 
-// find returns a peer's report, or nil if the peer is silent or runs a release up to 0.5.0.
+// find returns a peer's report, or nil if the peer is silent.
 func (all backlogReports) find(id group.MemberID) *peerBacklog {
 	for i := range all {
 		if all[i].id == id {

@@ -13,10 +13,6 @@ import (
 // it from moving to one. Heartbeats would otherwise keep such a leader in place, blocking its
 // clients and all leader-only tasks. backlog.go has the measurements.
 
-// unreportedTimeouts is the age, in election timeouts, that is assumed for the backlog of a peer
-// whose release reports none.
-const unreportedTimeouts = 2
-
 // tickDisk transfers leadership if the leader's log writes have stalled for an election timeout.
 func (l *Loop) tickDisk() {
 	if l.pendingAppends == 0 { // an idle disk is not stalled
@@ -73,16 +69,6 @@ func (l *Loop) fasterFollower() group.MemberID {
 	own := &l.backlog
 	if best := l.bestFollower(); best != nil && best.outpaces(own, l.cfg.StallTicks) {
 		return best.id
-	}
-	// During a rolling upgrade, a follower may work without reporting it. Only a leader that
-	// applies nothing at all relies on that.
-	if !trails(own.stuckTicks, unreportedTimeouts*l.cfg.ElectionTicks, l.cfg.StallTicks) {
-		return 0
-	}
-	for _, id := range l.caughtUpFollowers() {
-		if l.peers.find(id) == nil {
-			return id
-		}
 	}
 	return 0
 }

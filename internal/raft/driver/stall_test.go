@@ -40,13 +40,11 @@ func newStalledLeader(t *testing.T, cfg Config) manualMember {
 	return m
 }
 
-// report delivers a response to a heartbeat. A negative age is that of a release without reports.
+// report delivers a response to a heartbeat.
 func (m manualMember) report(from, applied uint64, age int) {
 	kind := raftpb.MsgHeartbeatResp
 	msg := &raftpb.Message{Type: &kind, From: &from, To: new(uint64(1)), Term: new(uint64(2))}
-	if age >= 0 {
-		msg.Index, msg.LogTerm = &applied, new(uint64(age))
-	}
+	msg.Index, msg.LogTerm = &applied, new(uint64(age))
 	m.Receive(group.MemberID(from), []*raftpb.Message{msg})
 	m.runOnce()
 }
@@ -98,7 +96,6 @@ func TestLeaderWithStalledStateMachine(t *testing.T) {
 	prompt := func(int) (uint64, int) { return 2, 0 }
 	stalled := func(tick int) (uint64, int) { return 1, tick }
 	unaware := func(int) (uint64, int) { return 1, 0 }
-	older := func(int) (uint64, int) { return 0, -1 }
 	slow := func(tick int) (uint64, int) {
 		if tick <= 10 {
 			return stalled(tick)
@@ -112,12 +109,11 @@ func TestLeaderWithStalledStateMachine(t *testing.T) {
 		at         int // the tick of the first transfer
 		reported   bool
 	}{
-		"one follower applies":      {8, [2]follower{stalled, prompt}, 3, 9, true},
-		"disabled":                  {0, [2]follower{prompt, prompt}, 0, 0, false},
-		"all are stalled":           {8, [2]follower{stalled, stalled}, 0, 0, false},
-		"none has applied more":     {8, [2]follower{unaware, unaware}, 0, 0, false},
-		"the command is slow":       {8, [2]follower{slow, slow}, 2, 25, true},
-		"a release without reports": {8, [2]follower{stalled, older}, 3, 48, false},
+		"one follower applies":  {8, [2]follower{stalled, prompt}, 3, 9, true},
+		"disabled":              {0, [2]follower{prompt, prompt}, 0, 0, false},
+		"all are stalled":       {8, [2]follower{stalled, stalled}, 0, 0, false},
+		"none has applied more": {8, [2]follower{unaware, unaware}, 0, 0, false},
+		"the command is slow":   {8, [2]follower{slow, slow}, 2, 25, true},
 	} {
 		cfg := testConfig(t, 1, 2, 3)
 		cfg.StallTicks = c.stallTicks
@@ -164,7 +160,9 @@ func TestSuccessorCanApply(t *testing.T) {
 		m.respond(raftpb.MsgAppResp, 2)
 		m.tick(1)
 		for i, age := range c.ages {
-			m.report(uint64(2+i), 1, age)
+			if age >= 0 {
+				m.report(uint64(2+i), 1, age)
+			}
 		}
 		if c.down != 0 {
 			m.PeerDown(c.down)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -90,12 +89,8 @@ func (c *Controller) Ping(ctx context.Context, id group.MemberID) error {
 	if err != nil {
 		return err
 	}
-	err = conn.Invoke(ctx, "/"+probeService+"/Read", wrapperspb.Bytes([]byte("{}")),
+	return conn.Invoke(ctx, "/"+probeService+"/Read", wrapperspb.Bytes([]byte("{}")),
 		new(wrapperspb.StringValue))
-	if status.Code(err) == codes.Unimplemented {
-		return nil // a release without witnesses has responded
-	}
-	return err
 }
 
 // Register registers the probe service with the member's transport.

@@ -122,7 +122,7 @@ type Observation struct {
 	// Command and Severity, if set, replace those of the code.
 	Command  string   `json:",omitempty"`
 	Severity Severity `json:",omitempty"`
-	// Cause is set for Unreachable, except by releases up to 0.5.0, and may be set for CopyMissing.
+	// Cause is set for Unreachable, and may be set for CopyMissing.
 	Cause Cause `json:",omitempty"`
 
 	peer string // the other end of a link
@@ -145,15 +145,6 @@ func Unreached(detail string, causes ...error) Observation {
 		o.Cause = CauseCertificate
 	}
 	return o
-}
-
-// hasBadCertificate reports whether a member is unreachable because of a certificate.
-func (o Observation) hasBadCertificate() bool {
-	if o.Code == Unreachable && o.Cause == "" {
-		// An earlier release sends only the text of its error, which it no longer changes.
-		return strings.Contains(o.Detail, "certificate")
-	}
-	return o.Cause == CauseCertificate
 }
 
 // Observe adds observations. It records their severity for a release that lacks their code.

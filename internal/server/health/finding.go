@@ -71,7 +71,7 @@ func (s Store) finding(m Member, o Observation) Finding {
 			r.remedy = revokedPeerRemedy
 		}
 	}
-	if o.hasBadCertificate() { // so it is running
+	if o.Cause == CauseCertificate { // so it is running
 		r.message, r.remedy = r.message+": {detail}", renewRemedy+", or correct the trusted CAs"
 	}
 	if f.Message = f.expand(r.message); slices.Contains(relaying, o.Code) {

@@ -141,7 +141,6 @@ func TestStopNeedsMembersThatKeepServing(t *testing.T) {
 func TestBadCertificateIsNoReasonToReplaceAMember(t *testing.T) {
 	untrusted := &tls.CertificateVerificationError{Err: errors.New("unknown authority")}
 	alert := errors.New("error reading server preface: remote error: tls: expired certificate")
-	older := func(text string) Observation { return Observation{Code: Unreachable, Detail: text} }
 	for _, c := range []struct {
 		observed Observation
 		want     string
@@ -149,8 +148,6 @@ func TestBadCertificateIsNoReasonToReplaceAMember(t *testing.T) {
 		{Unreached("any words", untrusted), "--renew"},
 		{Unreached("any words", alert), "--renew"},
 		{Unreached("no such host certificates.example", errors.New("no such host")), "replace it"},
-		{older("the server certificate has expired"), "--renew"},
-		{older("connection refused"), "replace it"},
 	} {
 		m := Member{Name: "a", Observed: []Observation{c.observed}}
 		if f := m.Findings()[0]; !strings.Contains(f.Remedy, c.want) {

@@ -14,8 +14,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -45,7 +43,6 @@ type testMember struct {
 	monitor  *Monitor
 	logFault errorfs.Toggle
 
-	oldRelease                         bool
 	requested, stopped, watchesChecked atomic.Bool
 }
 
@@ -110,9 +107,7 @@ func (m *testMember) Invoke(_ context.Context, _ string, _, resp any, _ ...grpc.
 func (m *testMember) NewStream(
 	context.Context, *grpc.StreamDesc, string, ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
-	if m.requested.Store(true); m.oldRelease {
-		return nil, status.Error(codes.Unimplemented, "unknown method")
-	}
+	m.requested.Store(true)
 	return nil, io.ErrUnexpectedEOF
 }
 

@@ -11,8 +11,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -22,7 +20,7 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// The methods of the peer RPC service. A release without them responds with Unimplemented.
+// The methods of the peer RPC service.
 const (
 	// ConditionMethod is served by HandleCondition.
 	ConditionMethod = "Condition"
@@ -104,8 +102,8 @@ func (m *Monitor) conditionOf(ctx context.Context, id group.MemberID) condition 
 	defer cancel()
 	var resp wrapperspb.UInt32Value
 	err = conn.Invoke(ctx, "/"+m.cfg.Service+"/"+ConditionMethod, new(emptypb.Empty), &resp)
-	if status.Code(err) == codes.Unimplemented {
-		return intact // such a release stops when it finds corruption
+	if err != nil {
+		return unusable
 	}
 	return min(condition(resp.Value), intact)
 }

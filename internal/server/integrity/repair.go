@@ -7,7 +7,6 @@ import (
 	"io"
 	"time"
 
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/internal/util/retry"
@@ -27,11 +26,7 @@ const (
 	unrepairableTimeouts = 10
 )
 
-var (
-	errNoSource    = errors.New("no other member has supplied an intact copy")
-	errUnsupported = errors.New("the other members run a release without repairs: upgrade them, " +
-		"or replace this member")
-)
+var errNoSource = errors.New("no other member has supplied an intact copy")
 
 // runRepairs repairs the database whenever it is corrupt, if that is automatic.
 func (m *Monitor) runRepairs(ctx context.Context) {
@@ -66,9 +61,6 @@ func (m *Monitor) runRepairs(ctx context.Context) {
 			}
 			switch failure := state.Failure(); {
 			case failure == nil:
-			case errors.Is(err, errUnsupported):
-				m.member.Fail(failure) // it is then replaced under a new ID
-				return
 			case failing.IsZero():
 				failing = time.Now()
 			case report != nil && time.Since(failing) > unrepairableTimeouts*m.cfg.ElectionTimeout:
@@ -154,18 +146,13 @@ func (m *Monitor) repairFromAny(ctx context.Context) (source string, _ error) {
 	if err := m.member.CheckDirectory(); err != nil {
 		return "", err
 	}
-	peers := m.sources(ctx)
-	failures, unsupported := errNoSource, len(peers) > 0
-	for _, p := range peers {
+	failures := errNoSource
+	for _, p := range m.sources(ctx) {
 		err := m.fetch(ctx, p)
 		if err == nil {
 			return p.Name, nil
 		}
-		unsupported = unsupported && status.Code(err) == codes.Unimplemented
 		failures = fmt.Errorf("%w; %s: %s", failures, p.Name, status.Convert(err).Message())
-	}
-	if unsupported {
-		return "", errUnsupported
 	}
 	return "", failures
 }

@@ -113,13 +113,10 @@ func TestWhenARepairStarts(t *testing.T) {
 func TestFailingRepairsStopOnlyAMemberThatCannotServe(t *testing.T) {
 	for _, tc := range []struct {
 		database   condition
-		allOld     bool // no peer supports repairs
-		stopped    bool
 		fatalCalls int32
-	}{{corrupt, true, false, 0}, {unusable, true, true, 0}, {unusable, false, false, 1}} {
+	}{{corrupt, 0}, {unusable, 1}} {
 		synctest.Test(t, func(t *testing.T) {
 			c := startCluster(t, tc.database, intact, intact)
-			c[1].oldRelease, c[2].oldRelease = tc.allOld, true
 			m, calls := c[0], new(atomic.Int32)
 			m.monitor.cfg.Automatic = func() bool { return true }
 			m.monitor.cfg.Unrepairable = func(error) { calls.Add(1) }
@@ -127,7 +124,7 @@ func TestFailingRepairsStopOnlyAMemberThatCannotServe(t *testing.T) {
 				t.Errorf("%+v: reported as unrepairable before the timeout", tc)
 			}
 			time.Sleep(2 * maxRepairBackoff)
-			if m.stopped.Load() != tc.stopped || calls.Load() != tc.fatalCalls {
+			if m.stopped.Load() || calls.Load() != tc.fatalCalls {
 				t.Errorf("%+v: stopped %t, %d fatal calls", tc, m.stopped.Load(), calls.Load())
 			}
 		})

@@ -10,8 +10,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/replica"
@@ -47,13 +45,11 @@ func (m following) Invoke(_ context.Context, _ string, _, resp any, _ ...grpc.Ca
 
 func TestOutcomesOfABatchRPC(t *testing.T) {
 	one := []*pb.LeaseCheckpoint{{ID: 1, Remaining_TTL: 60}}
-	older := status.Error(codes.Unimplemented, "unknown method")
 	for name, c := range map[string]struct {
 		member following
 		want   error
 	}{
 		"renewed":           {following{leader: 2, results: one}, nil},
-		"older leader":      {following{leader: 2, err: older}, errRenewIndividually},
 		"failed":            {following{leader: 2, results: one, err: io.EOF}, lease.ErrNotLeader},
 		"too many results":  {following{leader: 2, results: append(one, nil)}, lease.ErrNotLeader},
 		"no leader":         {following{results: one}, lease.ErrNotLeader},

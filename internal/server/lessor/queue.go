@@ -7,8 +7,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/util/chans"
@@ -134,13 +132,7 @@ func (l *Lessor) sendBatch(ctx context.Context, b *renewalBatch) {
 	resp := &pb.LeaseCheckpointRequest{}
 	err := l.callLeader(ctx, leader, "KeepAllAlive",
 		&pb.LeaseCheckpointRequest{Checkpoints: b.leases}, resp)
-	switch {
-	case err == nil && len(resp.Checkpoints) == len(b.leases):
+	if err == nil && len(resp.Checkpoints) == len(b.leases) {
 		b.results = resp.Checkpoints
-	case status.Code(err) == codes.Unimplemented: // the leader runs an older release
-		for _, c := range b.leases {
-			b.results = append(b.results, &pb.LeaseCheckpoint{ID: c.ID,
-				Remaining_TTL: renewIndividually})
-		}
 	}
 }

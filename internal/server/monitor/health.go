@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/server/health"
 	"github.com/kvorum/kvorum/internal/server/peerrpc"
 	"github.com/kvorum/kvorum/replica"
@@ -63,7 +62,6 @@ func (s *Service) gatherFacts(ctx context.Context, beforeStop bool) health.Facts
 func (s *Service) survey(
 	ctx context.Context, beforeStop bool,
 ) (views []MemberView, facts health.Facts) {
-	before := s.Local.Status()
 	var own MemberView
 	var wait sync.WaitGroup
 	wait.Go(func() { own = s.ownView(ctx, true) })
@@ -89,10 +87,6 @@ func (s *Service) survey(
 			}
 		}
 		m := v.facts()
-		if v.Facts == nil && m.Running && !v.Partial { // an earlier release performs no self-test
-			m.Confirmed = own.Facts.Confirmed && v.Leader == own.Leader && v.Term == own.Term &&
-				v.Applied >= uint64(before.Committed)
-		}
 		m.ID, m.Learner, m.Joining, v.Facts = v.ID, v.Learner, v.AutoPromote, nil
 		facts.Root.Members = append(facts.Root.Members, m)
 	}
@@ -111,26 +105,9 @@ func (v MemberView) facts() health.Member {
 		m.Observe(health.Unreached(v.Error, v.err))
 		return m
 	}
-	m := health.Member{
-		Name: v.Name, Running: true, Leads: v.Role == replica.Leader.String(),
-		HasLeader: v.Leader != "" || v.Partial, Witness: v.Witness, Audited: v.Audited,
-		Version: v.Kvorum,
-		Figures: health.Figures{
-			APIVersion: v.Version, Term: v.Term, Index: v.Committed, Applied: v.Applied,
-			Revision: v.Revision, SizeBytes: v.Disk.SizeBytes, Features: v.Features,
-		},
+	// Before the cutover from etcd, the view is partial.
+	return health.Member{
+		Name: v.Name, Running: true, Leads: v.Role == replica.Leader.String(), HasLeader: true,
+		Figures: health.Figures{APIVersion: v.Version},
 	}
-	if a := v.Archive; a != nil {
-		m.Archive = &memberspb.Archive{Writes: a.Recording, To: a.Time, Problem: a.Problem}
-	}
-	for _, name := range v.Conflicts {
-		m.Conflicts = append(m.Conflicts, memberspb.Conflict{Name: name})
-	}
-	for _, p := range v.Peers {
-		if !p.Connected {
-			m.Disconnected = append(m.Disconnected, p.ID)
-		}
-	}
-	m.ObserveText(v.Rejecting)
-	return m
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -235,9 +234,6 @@ func (n *Network) CheckInbound(ctx context.Context, from store.Member) error {
 	report, err := n.Reports.Call(ctx, from.ID, connectReport, n.Local.ID().String())
 	if err != nil { // the first call after a peer's restart can use a stale connection
 		report, err = n.Reports.Call(ctx, from.ID, connectReport, n.Local.ID().String())
-	}
-	if errors.Is(err, peerrpc.ErrNoReport) {
-		return nil
 	}
 	var problem string
 	if err := cmp.Or(err, json.Unmarshal(report, &problem)); err != nil {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/server/health"
-	"github.com/kvorum/kvorum/internal/server/peerrpc"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -23,8 +22,7 @@ const (
 	backupReport = "backup-check"
 	// preflightWait limits the wait for the checks. They continue, so a retry can get their result.
 	preflightWait = 20 * time.Second
-	// withNotes is the query of a caller that recognizes the text of ErrConfigMissing. Release
-	// 0.5.0 takes every text for a failure.
+	// withNotes is the query without which releases 0.6.0 and 0.7.0 omit ErrConfigMissing.
 	withNotes = "notes"
 )
 
@@ -38,9 +36,6 @@ func (s *Service) runCheck(ctx context.Context, id, kind string, code health.Cod
 	var problem string
 	member, _ := strconv.ParseUint(id, 16, 64) // Call rejects an unknown member
 	report, err := s.Reports.Call(ctx, group.MemberID(member), kind, withNotes)
-	if errors.Is(err, peerrpc.ErrNoReport) {
-		return nil
-	}
 	if err = cmp.Or(err, json.Unmarshal(report, &problem)); err != nil {
 		problem = err.Error()
 	}
@@ -53,13 +48,10 @@ func (s *Service) runCheck(ctx context.Context, id, kind string, code health.Cod
 	return new(s.forCaller(ctx, health.Absent("", code, problem)))
 }
 
-func (s *Service) reportPreflight(query []byte) (any, error) {
+func (s *Service) reportPreflight([]byte) (any, error) {
 	run := s.preflight.start(s.Preflight)
 	select {
 	case <-run.done:
-		if run.problem == ErrConfigMissing.Error() && string(query) != withNotes {
-			return "", nil
-		}
 		return run.problem, nil
 	case <-time.After(preflightWait):
 		return "they have not completed yet: check the disks, and retry with --wait", nil
