@@ -21,16 +21,16 @@ TEST_FLAGS = -vet=off -p $$(($$(getconf _NPROCESSORS_ONLN) + 2)) \
 QUICK_PACKAGES = ./client/... ./replica/core ./replica/group ./replica/transport \
 	./internal/util/... ./internal/raft/... ./internal/kv/... ./internal/cluster/... \
 	./internal/telemetry/... ./internal/api/etcd ./internal/api/rest \
-	./internal/startup ./internal/logical ./internal/node/... ./internal/ops/subtree
+	./internal/lifecycle ./internal/feature/logical ./internal/node/... ./internal/ops/subtree
 # The packages and, in the larger ones, the tests in which most goroutines share state.
 RACE_QUICK_PACKAGES = ./replica ./replica/transport ./client ./client/session ./internal/kv/watch \
-	./internal/api/grpcserver ./internal/server/admission ./internal/util/budget
+	./internal/api/grpcserver ./internal/member/admission ./internal/util/budget
 # These tests of bulk data and of limits take most of that time, so only "make race" has them.
 RACE_SLOW_TESTS = RespectsInflightBytes|BrokenStreamResumes|SurvivesRandomBreaks|HostileFrames|RapidReset
-RACE_SAMPLED_PACKAGES = . ./replica/raftlog ./replica/archive ./internal/server ./internal/api/etcd
+RACE_SAMPLED_PACKAGES = . ./replica/raftlog ./replica/archive ./internal/member ./internal/api/etcd
 RACE_SAMPLED_TESTS = ThreeMembers|Concurrent|ReadersDuring|ReadWhile|OneWriter|Watch|KeepAlive|InFlight|UnderAWrite|Begin|Abandon|Forwards|OneRevision|ReplaceOverServers|FencingToken|CheckedAfterWaiting|LateCleanup|CleanupNeeds|CancellationKeeps
 # The concurrent packages.
-RACE_PACKAGES = . ./replica/... ./client/... ./internal/server/... ./internal/api/... \
+RACE_PACKAGES = . ./replica/... ./client/... ./internal/member/... ./internal/api/... \
 	./internal/kv/watch ./internal/kv/lease ./internal/kv/auth ./internal/util/budget \
 	./internal/util/tlsconfig ./internal/telemetry/metrics ./internal/cli/leasecmd/elector \
 	./internal/raft/leadertask
@@ -38,12 +38,12 @@ RACE_PACKAGES = . ./replica/... ./client/... ./internal/server/... ./internal/ap
 ARM64_PACKAGES = $(QUICK_PACKAGES) ./replica/raftlog ./internal/storage/...
 # The packages that decide safety, for "make mutation".
 SAFETY_PACKAGES = ./replica/core ./internal/raft/driver ./replica/raftlog ./internal/kv/lease \
-	./internal/server/lessor ./internal/kv/auth ./internal/raft/history ./internal/raft/quorum \
-	./internal/startup ./internal/logical ./internal/storage/restore \
-	$(addprefix ./internal/server/,health admission integrity access)
+	./internal/member/lessor ./internal/kv/auth ./internal/raft/history ./internal/raft/quorum \
+	./internal/lifecycle ./internal/feature/logical ./internal/storage/restore \
+	$(addprefix ./internal/member/,health admission integrity access)
 # The files that decide which data survives, for "make mutation-decisions".
-DECISION_FILES = internal/startup/decide.go $(addprefix internal/recovery/,choice.go order.go quorum.go) \
-	$(addprefix internal/logical/,activate.go divergence.go merge.go removal.go retention.go step.go \
+DECISION_FILES = internal/lifecycle/decide.go $(addprefix internal/recovery/,choice.go order.go quorum.go) \
+	$(addprefix internal/feature/logical/,activate.go divergence.go merge.go removal.go retention.go step.go \
 	  succession.go survivor.go) internal/storage/datadir/pairing.go
 LINT_MODULES = . test bench bench/hashicorp kubernetes kubernetes/chart tools examples/sqlite
 # The cache directory of the Kubernetes binaries.
@@ -94,7 +94,7 @@ docs: ## regenerate the references in docs/ and the lists in testdata/deps
 	$(GO) test ./cmd/kvorum -run TestCommandsAreDocumented -count=1 -args -write-docs
 	$(GO) test ./internal/node/config -run TestFlagsAreDocumented -count=1 -args -write-docs
 	$(GO) test ./internal/telemetry/metrics -run TestMetricsAreDocumented -count=1 -args -write-docs
-	$(GO) test ./internal/server/health -run TestFindingsAreDocumented -count=1 -args -write-docs
+	$(GO) test ./internal/member/health -run TestFindingsAreDocumented -count=1 -args -write-docs
 
 docs-site: ## build the manual with search in dist/site; needs tools/site/requirements.txt
 	@command -v $(MKDOCS) >/dev/null || \
@@ -230,7 +230,7 @@ sim-sweep-quick: sim-sweep ## make a few runs of sim-sweep
 
 CUTOVER_TESTS = MigrationWithFaults|LeaderLoss|Cutover|LastEtcd|LastReplacement|HoldByOne|HoldOfAMember|NativeProtocol|MinorityStays
 sim-migration: ## run SEEDS (2000) seeds of the simulation of a rolling migration from etcd
-	$(GO) test ./internal/migration/etcdfollow -timeout 0 -v -run '$(CUTOVER_TESTS)' -seeds $(SEEDS)
+	$(GO) test ./internal/feature/migration -timeout 0 -v -run '$(CUTOVER_TESTS)' -seeds $(SEEDS)
 
 explore: ## search all executions of the Raft core, up to STEPS (1500000) steps a search; then mutants
 	$(GO) test ./internal/verify/explore -count=1 -timeout 0 -v -args \
@@ -341,7 +341,7 @@ test-autopilot: ## damage a member's files ROUNDS (50) times under load, and ove
 	cd test && $(GO) test -count=1 -timeout 60m -v ./procedures/autopilot -args -rounds=$(or $(ROUNDS),50) -seed=$(or $(SEED),1) -overwrite=$(or $(OVERWRITE),1m)
 
 test-corruption: ## corrupt databases in TRIALS (1000) clusters, and run the storage model test
-	$(GO) test ./internal/server -count=1 -timeout 0 -parallel 16 -run TestCorruptionTrials -corruption-trials $(or $(TRIALS),1000)
+	$(GO) test ./internal/member -count=1 -timeout 0 -parallel 16 -run TestCorruptionTrials -corruption-trials $(or $(TRIALS),1000)
 	$(GO) test ./internal/kv/store -count=1 -timeout 0 -run TestProductionStorage -storage-seeds 32
 
 test-restore-tenants: ## restore a secured root with TENANTS (50) logical clusters from its archive
@@ -378,7 +378,7 @@ test-kube-quota: build $(KUBE) ## fill the quota of a custom resource, and delet
 	  -programs=$(KUBE) -bin=$(CURDIR)/bin
 
 test-floods: ## check the Kubernetes shares under 1,000 generated floods
-	$(GO) test ./internal/server/shares -count=1 -timeout 60m -v -run TestGenerated -floods=1000
+	$(GO) test ./internal/feature/shares -count=1 -timeout 60m -v -run TestGenerated -floods=1000
 
 test-flood-demonstration: build $(KUBE) ## fill Kvorum and etcd with one resource, as in the README
 	CGO_ENABLED=0 $(GO) build -C test/harness/programs/etcd -o $(CURDIR)/bin/etcd-3.7 go.etcd.io/etcd/server/v3

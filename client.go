@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/member"
 )
 
 const (
@@ -54,7 +54,7 @@ func (m *Member) NewClient(cfg clientv3.Config) (*clientv3.Client, error) {
 		cfg.Logger = zap.NewNop()
 	}
 	if cfg.MaxCallSendMsgSize == 0 && cfg.MaxCallRecvMsgSize == 0 {
-		cfg.MaxCallSendMsgSize = max(m.cfg.MaxRequestBytes, server.DefaultMaxRequestBytes) +
+		cfg.MaxCallSendMsgSize = max(m.cfg.MaxRequestBytes, member.DefaultMaxRequestBytes) +
 			requestOverheadBytes
 	}
 	cfg.DialOptions = append([]grpc.DialOption{
@@ -103,7 +103,7 @@ func (m *Member) listInProcessEndpoint(
 	list, _ := resp.(*pb.MemberListResponse)
 	for _, row := range list.GetMembers() {
 		if row.ID == m.ID() && len(row.ClientURLs) == 0 {
-			row.Name = cmp.Or(m.cfg.Name, server.DefaultName)
+			row.Name = cmp.Or(m.cfg.Name, member.DefaultName)
 			if row.ClientURLs = slices.Clone(m.cfg.AdvertiseClientURLs); len(row.ClientURLs) == 0 {
 				row.ClientURLs = []string{inProcessEndpoint}
 			}

@@ -12,9 +12,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/workdir"
 )
@@ -88,12 +88,12 @@ func (c Config) check() error {
 		return errors.New("Config.DataDir is required")
 	}
 	if c.ElectionTimeout > 0 && c.ElectionTimeout < 2*cmp.Or(c.HeartbeatInterval,
-		server.DefaultTickInterval) {
+		member.DefaultTickInterval) {
 		return fmt.Errorf("Config.ElectionTimeout is %v, but must be at least two heartbeat "+
 			"intervals",
 			c.ElectionTimeout)
 	}
-	peerURLs := c.InitialCluster[cmp.Or(c.Name, server.DefaultName)]
+	peerURLs := c.InitialCluster[cmp.Or(c.Name, member.DefaultName)]
 	return cmp.Or(c.PeerTLS.check("PeerTLS", c.PeerListeners, peerURLs),
 		c.ClientTLS.check("ClientTLS", c.ClientListeners, c.AdvertiseClientURLs))
 }
@@ -113,10 +113,10 @@ func (c Config) node() (*node.Config, error) {
 			notice.Log(s.Logger)
 		}
 	}
-	s.Name, s.AdvertiseClientURLs = cmp.Or(c.Name, server.DefaultName), c.AdvertiseClientURLs
+	s.Name, s.AdvertiseClientURLs = cmp.Or(c.Name, member.DefaultName), c.AdvertiseClientURLs
 	s.InitialCluster, s.InitialClusterSet = c.InitialCluster, len(c.InitialCluster) > 0
 	s.InitialClusterToken, s.Witness = c.InitialClusterToken, c.Witness
-	s.TickInterval = cmp.Or(c.HeartbeatInterval, server.DefaultTickInterval)
+	s.TickInterval = cmp.Or(c.HeartbeatInterval, member.DefaultTickInterval)
 	s.ElectionTicks = int(c.ElectionTimeout / s.TickInterval)
 	s.MaxRequestBytes, s.MemoryBudgetBytes = c.MaxRequestBytes, c.MemoryBudgetBytes
 	s.HoldUpgrade, s.Tuning.ClientCertAuth = c.HoldUpgrade, c.ClientTLS.TrustedCAFile != ""

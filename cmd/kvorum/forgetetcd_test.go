@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/member"
 )
 
 // etcdDirectory returns a copy of a real etcd data directory.
@@ -57,7 +57,7 @@ func TestInspectEtcd(t *testing.T) {
 	}
 }
 
-// TestForgetAndRollbackCommands covers the command line; package etcdmigrate tests the rules.
+// TestForgetAndRollbackCommands covers the command line; package migration tests the rules.
 func TestForgetAndRollbackCommands(t *testing.T) {
 	dir := etcdDirectory(t)
 	want := func(status int, text string, args ...string) {
@@ -69,7 +69,7 @@ func TestForgetAndRollbackCommands(t *testing.T) {
 	}
 	want(2, "has not been migrated", "forget-etcd", "--force")
 	want(2, "nothing to roll back", "rollback-to-etcd")
-	if err := server.MigrateEtcdDir(server.Config{Name: "a", DataDir: dir}); err != nil {
+	if err := member.MigrateEtcdDir(member.Config{Name: "a", DataDir: dir}); err != nil {
 		t.Fatal(err)
 	}
 	want(2, "is not complete", "forget-etcd", "--force")

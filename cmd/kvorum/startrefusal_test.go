@@ -108,7 +108,7 @@ func TestRefusalLeavesEtcdsData(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		data := filepath.Join(dir, "a")
-		must(t)(nil, os.CopyFS(data, os.DirFS("../../internal/migration/etcddir/testdata/3.7.3")))
+		must(t)(nil, os.CopyFS(data, os.DirFS("../../internal/feature/migration/etcddir/testdata/3.7.3")))
 		s, _ := newMember(t, dir, "a")
 		expect(t, 1, s.checkConfig(flag), want)
 		r := runLine(t, "", append(s.args, flag)...)

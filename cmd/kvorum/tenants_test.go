@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/server/monitor"
-	"github.com/kvorum/kvorum/internal/server/traffic"
+	"github.com/kvorum/kvorum/internal/member/monitor"
+	"github.com/kvorum/kvorum/internal/member/traffic"
 )
 
 func basic(credentials string) []string {

@@ -12,12 +12,12 @@ import (
 	"github.com/kvorum/kvorum/internal/api/raftadmin"
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/keys"
-	"github.com/kvorum/kvorum/internal/server/local"
-	"github.com/kvorum/kvorum/internal/server/maintenance"
-	"github.com/kvorum/kvorum/internal/server/members"
-	"github.com/kvorum/kvorum/internal/server/request"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/keys"
+	"github.com/kvorum/kvorum/internal/member/local"
+	"github.com/kvorum/kvorum/internal/member/maintenance"
+	"github.com/kvorum/kvorum/internal/member/members"
+	"github.com/kvorum/kvorum/internal/member/request"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -33,7 +33,7 @@ type adminMember struct {
 }
 
 // newAdminMember returns s as a raftadmin.Member.
-func newAdminMember(s *server.Server) raftadmin.Member {
+func newAdminMember(s *member.Server) raftadmin.Member {
 	return adminMember{s.Local, s.Auth, s.Keys, s.Cluster, s.Maintenance}
 }
 

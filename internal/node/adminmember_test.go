@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/kvorum/kvorum/internal/api/raftadmin"
-	"github.com/kvorum/kvorum/internal/server/members"
+	"github.com/kvorum/kvorum/internal/member/members"
 )
 
 // TestApplyLogRejectsInvalidData checks that invalid data is rejected before it reaches the member,

@@ -6,11 +6,11 @@ import (
 	"slices"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/migration/etcddir"
-	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
-	"github.com/kvorum/kvorum/internal/migration/etcdpeer"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/startup"
+	"github.com/kvorum/kvorum/internal/feature/migration"
+	"github.com/kvorum/kvorum/internal/feature/migration/etcddir"
+	"github.com/kvorum/kvorum/internal/feature/migration/etcdpeer"
+	"github.com/kvorum/kvorum/internal/lifecycle"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -27,8 +27,8 @@ func (s *starter) observeAutoJoin(ctx context.Context, o *observation, cluster *
 	if s.observeSlot(ctx, o, cluster); s.Entry.Existing { // otherwise, the checks have been made
 		s.observeUnusedSlot(ctx, o)
 	}
-	if o.Cluster.Slot == startup.Unused && s.disk.State == startup.Empty {
-		if slot, _ := s.founderSlot(ctx, cluster); slot == startup.Initial {
+	if o.Cluster.Slot == lifecycle.Unused && s.disk.State == lifecycle.Empty {
+		if slot, _ := s.founderSlot(ctx, cluster); slot == lifecycle.Initial {
 			o.Cluster.Slot = slot
 		}
 	}
@@ -50,7 +50,7 @@ func (e joiner) confirmWithEtcd(ctx context.Context, c *bootstrap.Cluster) *boot
 func (s *starter) observeRemovedEtcd(ctx context.Context) bool {
 	c := &s.Server
 	if !s.Entry.AutoJoin || c.ForceNewCluster || c.LogDir != "" ||
-		!etcdmigrate.HasEtcdData(c.FS, c.DataDir) {
+		!migration.HasEtcdData(c.FS, c.DataDir) {
 		return false
 	}
 	cluster, _ := s.findCluster(ctx)
@@ -72,8 +72,8 @@ func (s *starter) observeRemovedEtcd(ctx context.Context) bool {
 	if id, err := datadir.ReadIdentity(c.FS, c.DataDir); err == nil {
 		s.identity.Disk = id.Disk
 	}
-	s.disk = startup.Disk{
-		State: startup.Removed, Err: server.ErrRemoved,
+	s.disk = lifecycle.Disk{
+		State: lifecycle.Removed, Err: member.ErrRemoved,
 		Reason: "the etcd member in the data directory was removed from the cluster",
 	}
 	return true

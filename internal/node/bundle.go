@@ -4,10 +4,10 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/autopilot"
-	"github.com/kvorum/kvorum/internal/server/health"
-	"github.com/kvorum/kvorum/internal/server/peerrpc"
+	"github.com/kvorum/kvorum/internal/feature/autopilot"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/member/peerrpc"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 )
 
@@ -39,7 +39,7 @@ type bundleEvent struct {
 }
 
 // bundleReporter returns the Reporter of monitor.BundleReport.
-func (d *servers) bundleReporter(cfg *Config, member *server.Server) peerrpc.Reporter {
+func (d *servers) bundleReporter(cfg *Config, member *member.Server) peerrpc.Reporter {
 	return func([]byte) (_ any, err error) {
 		part := bundlePart{
 			Name: cfg.Server.Name, Version: Version, Commit: cfg.Program.Commit,

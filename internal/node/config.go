@@ -14,11 +14,11 @@ import (
 	"github.com/kvorum/kvorum/internal/api/etcd"
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/cluster/statefulset"
-	"github.com/kvorum/kvorum/internal/logical"
-	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/feature/logical"
+	"github.com/kvorum/kvorum/internal/feature/migration"
+	"github.com/kvorum/kvorum/internal/lifecycle"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
 	"github.com/kvorum/kvorum/internal/telemetry/tracing"
@@ -34,7 +34,7 @@ const Version = "0.8.0"
 type Config struct {
 	// Server configures the member. The node sets its PeerListeners, PeerTLS, HasQuorum and
 	// Observer.
-	Server server.Config
+	Server member.Config
 
 	// These are the listen URLs. Clients serve gRPC and HTTP, or only gRPC if HTTPClients is set.
 	// Peers accept connections from other members. Metrics are additional URLs for metrics, and
@@ -79,7 +79,7 @@ type Config struct {
 
 	// Set is the Kubernetes StatefulSet whose pods are the members, or nil. A member whose pod is
 	// removed by a scale-down leaves the cluster, and rejoins as a new member when the pod returns.
-	Set *statefulset.Set
+	Set *lifecycle.StatefulSet
 
 	// RootPassword, if set, makes the member enable authentication before it serves clients, unless
 	// it is enabled already.
@@ -206,5 +206,5 @@ func WasRemoved(fs vfs.FS, dir string) bool { return datadir.Removed(fs, dir) }
 // Started reports whether dir holds the data of a Kvorum or etcd member. If so, the membership
 // comes from that data and Entry is ignored.
 func Started(fs vfs.FS, dir string) bool {
-	return datadir.Started(fs, dir) || etcdmigrate.HasEtcdData(fs, dir)
+	return datadir.Started(fs, dir) || migration.HasEtcdData(fs, dir)
 }

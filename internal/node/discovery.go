@@ -12,8 +12,8 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/startup"
+	"github.com/kvorum/kvorum/internal/lifecycle"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -26,11 +26,11 @@ const srvTimeout = 30 * time.Second
 // it also takes one step toward an agreement on the initial members.
 func (s *starter) observeDiscovered(ctx context.Context, o *observation) {
 	f := &o.Founding
-	f.Allowed = s.disk.State == startup.Empty &&
+	f.Allowed = s.disk.State == lifecycle.Empty &&
 		(s.Set == nil || s.Set.Ordinal()-s.observePods(ctx).First() < s.Entry.Expect ||
 			s.expect != nil && s.expect.MayBootstrap()) // even if the first ordinal has changed
 	if err := s.serveCandidate(f.Allowed); err != nil {
-		o.Cluster = startup.Cluster{Slot: startup.Mismatch, Err: bootstrapError(err)}
+		o.Cluster = lifecycle.Cluster{Slot: lifecycle.Mismatch, Err: bootstrapError(err)}
 		return
 	}
 	at, err := s.Entry.Source.Lookup(ctx)
@@ -53,7 +53,7 @@ func (s *starter) observeDiscovered(ctx context.Context, o *observation) {
 	out, pending, err := s.expect.Step(found, failed)
 	switch {
 	case err != nil:
-		o.Cluster = startup.Cluster{Slot: startup.Mismatch, Err: bootstrapError(err)}
+		o.Cluster = lifecycle.Cluster{Slot: lifecycle.Mismatch, Err: bootstrapError(err)}
 	case pending != "":
 		f.Pending, o.Cluster.Err = pending, errors.New(pending)
 	case out.Begin == nil:
@@ -62,7 +62,7 @@ func (s *starter) observeDiscovered(ctx context.Context, o *observation) {
 	default:
 		s.Server.InitialCluster = out.Begin
 		f.Evidence = s.observeEvidence(ctx, s.initialClusterID())
-		if s.observeSlot(ctx, o, out.Running); o.Cluster.Slot == startup.Unused {
+		if s.observeSlot(ctx, o, out.Running); o.Cluster.Slot == lifecycle.Unused {
 			o.Cluster.Slot, o.Cluster.Err = s.founderSlot(ctx, out.Running)
 		}
 	}
@@ -84,7 +84,7 @@ func (s *starter) serveCandidate(founder bool) (err error) {
 	s.expect, err = bootstrap.NewExpect(bootstrap.ExpectConfig{
 		Name: s.Server.Name, PeerURLs: s.ownURLs(), Token: token, Count: s.Entry.Expect,
 		FS: s.Server.FS, Dir: datadir.Home(s.Server.FS, s.Server.DataDir),
-		ClusterID: func(m bootstrap.Members) uint64 { return server.ClusterID(m, token) },
+		ClusterID: func(m bootstrap.Members) uint64 { return member.ClusterID(m, token) },
 		OnlyJoins: !founder, HasData: s.disk.Holdings.Intact,
 	})
 	if err == nil {
@@ -132,7 +132,7 @@ func (e joiner) resolveByDiscovery(ctx context.Context) error {
 	own := e.Server.InitialCluster[e.Server.Name]
 	members, err := bootstrap.Registry{
 		Keys: keys, Token: d.Token, Name: e.Server.Name, PeerURLs: own,
-		ID:    server.MemberID(own, d.Token),
+		ID:    member.MemberID(own, d.Token),
 		Parse: address.ParseCluster, RequestTimeout: d.RequestTimeout, Logger: e.Server.Logger,
 	}.Find(ctx)
 	if err != nil {
@@ -162,7 +162,7 @@ func (s *starter) resolveBySRV(ctx context.Context) error {
 	return nil
 }
 
-// observeSRVAmbiguity returns startup.Founding.Ambiguous. A connection is enough to detect another
+// observeSRVAmbiguity returns lifecycle.Founding.Ambiguous. A connection is enough to detect another
 // member on this host, which serves no request while it waits for this one.
 func (s *starter) observeSRVAmbiguity(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, bootstrap.ProbeTimeout)

@@ -9,7 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/startup"
+	"github.com/kvorum/kvorum/internal/lifecycle"
 )
 
 // loopbackSRV has a record on 127.0.0.1 for each service, with the given port.
@@ -27,8 +27,8 @@ func (ports loopbackSRV) LookupSRV(
 
 // TestSRVRecordOfTheOtherScheme has a record that is unused, or else belongs to a second member.
 func TestSRVRecordOfTheOtherScheme(t *testing.T) {
-	for user, want := range map[string]startup.Action{
-		"nobody": startup.Wait, "this member": startup.Wait, "another member": startup.Bootstrap,
+	for user, want := range map[string]lifecycle.Action{
+		"nobody": lifecycle.Wait, "this member": lifecycle.Wait, "another member": lifecycle.Bootstrap,
 	} {
 		socket, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -51,10 +51,10 @@ func TestSRVRecordOfTheOtherScheme(t *testing.T) {
 		s.Entry.SRV = &bootstrap.SRVCluster{
 			Domain: "test", Name: "a", PeerURLs: []string{"http://127.0.0.1:1"}, Resolver: ports,
 		}
-		s.observeDisk(startup.Failure{})
-		plan := startup.Decide(s.observe(t.Context()).Facts)
+		s.observeDisk(lifecycle.Failure{})
+		plan := lifecycle.Decide(s.observe(t.Context()).Facts)
 		namesCause := strings.Contains(plan.Reason, "plain and TLS SRV records")
-		if plan.Action != want || namesCause != (want == startup.Wait) {
+		if plan.Action != want || namesCause != (want == lifecycle.Wait) {
 			t.Errorf("if %s listens: %v", user, plan)
 		}
 	}

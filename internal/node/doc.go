@@ -1,6 +1,6 @@
 // Package node wires a member together with its listeners and APIs. Open turns a Config into a
 // Node, which opens the listeners, bootstraps or joins a cluster if it has no data, starts the
-// member (package server), serves client, peer and monitoring traffic, and shuts down gracefully.
+// member (package member), serves client, peer and monitoring traffic, and shuts down gracefully.
 // Every Kvorum member is started here, whether by kvorum serve, etcd or raftexample, or embedded in
 // another program. The package also adapts the member to the RaftAdmin service.
 //

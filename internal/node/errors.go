@@ -8,15 +8,14 @@ import (
 	"syscall"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/feature/migration"
+	"github.com/kvorum/kvorum/internal/feature/migration/etcdapply"
+	"github.com/kvorum/kvorum/internal/feature/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/migration/etcdapply"
-	"github.com/kvorum/kvorum/internal/migration/etcddir"
-	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
-	"github.com/kvorum/kvorum/internal/migration/preflight"
+	"github.com/kvorum/kvorum/internal/lifecycle"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/integrity"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/corruptcheck"
-	"github.com/kvorum/kvorum/internal/startup"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -38,11 +37,11 @@ var (
 // configuration become usage errors, and a remedy is added where it is missing.
 func openError(dir string, err error) error {
 	for _, target := range []error{
-		datadir.ErrForeign, datadir.ErrNewer, store.ErrNewerFormat, server.ErrTooOld,
-		datadir.ErrInUse, server.ErrNoData, server.ErrHasQuorum, server.ErrRemoved,
-		datadir.ErrLogElsewhere, datadir.ErrCopy, etcdmigrate.ErrEtcdRan, etcddir.ErrInUse,
-		server.ErrSharedURL, etcddir.ErrUnsupported, etcdapply.ErrAmbiguous,
-		etcdmigrate.ErrHeld, preflight.ErrBlocked, datadir.ErrForeignLog,
+		datadir.ErrForeign, datadir.ErrNewer, store.ErrNewerFormat, member.ErrTooOld,
+		datadir.ErrInUse, member.ErrNoData, member.ErrHasQuorum, member.ErrRemoved,
+		datadir.ErrLogElsewhere, datadir.ErrCopy, migration.ErrEtcdRan, etcddir.ErrInUse,
+		member.ErrSharedURL, etcddir.ErrUnsupported, etcdapply.ErrAmbiguous,
+		migration.ErrHeld, migration.ErrBlocked, datadir.ErrForeignLog,
 		datadir.ErrLogOutOfStep,
 	} {
 		if errors.Is(err, target) {
@@ -85,11 +84,11 @@ func isOutside(dir string, err error) bool {
 // that give it know neither the other members nor the machine's logical clusters.
 func (c *Config) withAdvice(err error) error {
 	is := func(target error) bool { return errors.Is(err, target) }
-	if is(server.ErrWiped) || is(core.ErrLogMismatch) {
+	if is(member.ErrWiped) || is(core.ErrLogMismatch) {
 		err = fmt.Errorf("%w. If the other members have no quorum for that, keep all data "+
 			"directories and see \"kvorum recover --help\"", err)
 	}
-	if startup.IsDamage(err) || is(server.ErrRemoved) || is(corruptcheck.ErrDiverged) ||
+	if lifecycle.IsDamage(err) || is(member.ErrRemoved) || is(integrity.ErrDiverged) ||
 		is(witnessctl.ErrFenced) {
 		if how := datadir.HowToEmpty(c.Server.FS, c.Server.DataDir); how != "" {
 			return fmt.Errorf("%w%s", err, how)

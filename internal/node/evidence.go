@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/server/autopilot"
-	"github.com/kvorum/kvorum/internal/startup"
+	"github.com/kvorum/kvorum/internal/feature/autopilot"
+	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/netprobe"
@@ -36,7 +36,7 @@ type evidenceSearch struct {
 	ended   time.Time
 }
 
-// observeEvidence returns startup.Founding.Evidence. cluster is the ID that a bootstrap would
+// observeEvidence returns lifecycle.Founding.Evidence. cluster is the ID that a bootstrap would
 // produce, or 0 if that is not known yet.
 func (s *starter) observeEvidence(ctx context.Context, cluster uint64) string {
 	e := &s.evidence
@@ -111,7 +111,7 @@ func (e joiner) findEvidence(ctx context.Context, cluster uint64) error {
 // observeUnusedSlot handles an initial member that a peer without a quorum lists as never started.
 // That list may be outdated, and taking the slot is a bootstrap, so the same checks apply.
 func (e joiner) observeUnusedSlot(ctx context.Context, o *observation) {
-	if !o.Repairs || o.Disk.State != startup.Empty || o.Cluster.Slot != startup.Unused ||
+	if !o.Repairs || o.Disk.State != lifecycle.Empty || o.Cluster.Slot != lifecycle.Unused ||
 		o.Cluster.Quorum || !hasInitialMembers(o.cluster) {
 		return
 	}
@@ -125,9 +125,9 @@ func (e joiner) observeUnusedSlot(ctx context.Context, o *observation) {
 	e.observeFounders(ctx, &o.Founding, others)
 }
 
-// observeFounders sets startup.Founding.Silent, Lossy and Earlier. Each of the other initial
+// observeFounders sets lifecycle.Founding.Silent, Lossy and Earlier. Each of the other initial
 // members may hold the only copy of the data, and a majority of wiped members would outvote it.
-func (e joiner) observeFounders(ctx context.Context, f *startup.Founding, all bootstrap.Members) {
+func (e joiner) observeFounders(ctx context.Context, f *lifecycle.Founding, all bootstrap.Members) {
 	names := slices.Sorted(maps.Keys(all))
 	silent, earlier := make([]string, len(names)), make([]string, len(names))
 	lossy := make([]string, len(names))

@@ -10,16 +10,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/feature/autopilot"
+	"github.com/kvorum/kvorum/internal/lifecycle"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/raft/history"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/autopilot"
-	"github.com/kvorum/kvorum/internal/startup"
 )
 
 // servePeer returns the URL of a peer in the cluster that members 1 and 2 have bootstrapped.
 func servePeer(t *testing.T, responses map[string]any) string {
 	peer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("X-Etcd-Cluster-ID", idText(server.ClusterIDOf([]uint64{1, 2})))
+		w.Header().Set("X-Etcd-Cluster-ID", idText(member.ClusterIDOf([]uint64{1, 2})))
 		if responses[r.URL.Path] == nil {
 			w.WriteHeader(http.StatusNotFound)
 		}
@@ -49,10 +49,10 @@ func TestRunningFoundersAreNotReportedAsDown(t *testing.T) {
 	} {
 		cfg.Server.InitialCluster[name] = []string{servePeer(t, responses)}
 	}
-	f := startup.Founding{Allowed: true}
+	f := lifecycle.Founding{Allowed: true}
 	joiner{cfg}.observeFounders(t.Context(), &f, cfg.Server.InitialCluster)
-	plan := startup.Decide(startup.Facts{
-		Repairs: true, Founding: f, Cluster: startup.Cluster{Slot: startup.Initial},
+	plan := lifecycle.Decide(lifecycle.Facts{
+		Repairs: true, Founding: f, Cluster: lifecycle.Cluster{Slot: lifecycle.Initial},
 	})
 	if f.Silent != "down at "+cfg.Server.InitialCluster["down"][0] ||
 		f.Earlier != "crashed, used, wiped" ||
@@ -84,15 +84,15 @@ func TestWipedMemberDoesNotTakeItsOldSlot(t *testing.T) {
 		} {
 			s := &starter{
 				listeners: &listeners{peerMux: http.NewServeMux()},
-				joiner: joiner{&Config{Entry: entry, Server: server.Config{
+				joiner: joiner{&Config{Entry: entry, Server: member.Config{
 					Name: "a", FS: vfs.NewMem(), DataDir: "data",
 					InitialCluster: bootstrap.Members{"a": own, "b": {peer}},
 				}}},
 			}
 			s.polls = s.servePolls()
-			plan := startup.Decide(s.observe(t.Context()).Facts)
+			plan := lifecycle.Decide(s.observe(t.Context()).Facts)
 			if strings.Contains(plan.Reason, "may have run before") != hasRun ||
-				(plan.Action == startup.Join) == hasRun {
+				(plan.Action == lifecycle.Join) == hasRun {
 				t.Errorf("%+v, has run: %t: %v", entry, hasRun, plan)
 			}
 		}

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/bounded"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -101,9 +101,9 @@ func isRoutable(peerURL string) bool {
 // announce shows a running member to peerWindow, unless it has founded its cluster alone. It binds
 // an abstract Unix socket, which has the same scope as the loopback addresses, leaves no file
 // behind, and disappears with the process. The socket accepts no data.
-func announce(cluster, member uint64) (withdraw func()) {
-	if runtime.GOOS == "linux" && server.ClusterIDOf([]uint64{member}) != cluster {
-		name := &net.UnixAddr{Name: announcement(cluster) + idText(member)}
+func announce(cluster, id uint64) (withdraw func()) {
+	if runtime.GOOS == "linux" && member.ClusterIDOf([]uint64{id}) != cluster {
+		name := &net.UnixAddr{Name: announcement(cluster) + idText(id)}
 		conn, err := net.ListenUnixgram("unixgram", name)
 		if err == nil { // a sandbox may forbid it
 			_ = conn.CloseRead()

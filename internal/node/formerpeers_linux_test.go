@@ -5,12 +5,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/member"
 )
 
 func TestPeerWindow(t *testing.T) {
 	founder := rand.Uint64() // announcements are visible to other processes
-	cluster := server.ClusterIDOf([]uint64{founder})
+	cluster := member.ClusterIDOf([]uint64{founder})
 	check := func(situation, peerURL string, want time.Duration) {
 		t.Helper()
 		if got := peerWindow(cluster, []string{peerURL}); got != want {

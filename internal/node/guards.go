@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/member"
 )
 
 // guards are the checks that all client APIs of a member share: its memory budgets, and
@@ -16,7 +16,7 @@ type guards struct {
 	removal *etcdhttp.RemovalGate
 }
 
-func newGuards(member *server.Server, joined <-chan struct{}) guards {
+func newGuards(member *member.Server, joined <-chan struct{}) guards {
 	memory := member.Admission.Budgets
 	return guards{
 		http: etcdhttp.Memory{

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/startup"
+	"github.com/kvorum/kvorum/internal/lifecycle"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -19,7 +19,7 @@ import (
 
 // founderSlot looks up a member whose flags would bootstrap a cluster. If they describe a different
 // one, a majority of such members would form a second, empty cluster at the same addresses.
-func (e joiner) founderSlot(ctx context.Context, cluster *bootstrap.Cluster) (startup.Slot, error) {
+func (e joiner) founderSlot(ctx context.Context, cluster *bootstrap.Cluster) (lifecycle.Slot, error) {
 	own, listed := e.ownURLs(), false
 	slot, slotErr := bootstrap.FindSlot(cluster, e.Server.Name, own)
 	for _, m := range cluster.Members {
@@ -28,9 +28,9 @@ func (e joiner) founderSlot(ctx context.Context, cluster *bootstrap.Cluster) (st
 		case !m.Started():
 			listed = true
 		case slotErr == nil:
-			return startup.Unused, nil // the replacement of m
+			return lifecycle.Unused, nil // the replacement of m
 		default:
-			return startup.Used, usage.Errorf("member %s has %w in cluster %x, but its data "+
+			return lifecycle.Used, usage.Errorf("member %s has %w in cluster %x, but its data "+
 				"directory %s is empty: %s", idText(m.ID), ErrBootstrapped, cluster.ID,
 				e.Server.DataDir, bootstrap.HowToReplace(cluster, m, own))
 		}
@@ -38,17 +38,17 @@ func (e joiner) founderSlot(ctx context.Context, cluster *bootstrap.Cluster) (st
 	derived := e.Server.ClusterID == 0 && e.Server.InitialIDs == nil
 	switch {
 	case !listed, derived && cluster.ID != e.initialClusterID():
-		return startup.Mismatch, e.mismatch(ctx, cluster)
-	case derived && slot.ID != 0 && slot.ID != server.MemberID(own, e.Server.InitialClusterToken):
-		return startup.Unused, nil // the member was removed and added again
+		return lifecycle.Mismatch, e.mismatch(ctx, cluster)
+	case derived && slot.ID != 0 && slot.ID != member.MemberID(own, e.Server.InitialClusterToken):
+		return lifecycle.Unused, nil // the member was removed and added again
 	}
-	return startup.Initial, nil
+	return lifecycle.Initial, nil
 }
 
 // initialClusterID returns the ID of the cluster that this member would bootstrap.
 func (e joiner) initialClusterID() uint64 {
 	return cmp.Or(e.Server.ClusterID,
-		server.ClusterID(e.Server.InitialCluster, e.Server.InitialClusterToken))
+		member.ClusterID(e.Server.InitialCluster, e.Server.InitialClusterToken))
 }
 
 // membersSource names the setting that lists the initial members.

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/feature/logical"
+	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/logical"
-	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
@@ -84,8 +84,8 @@ func (e joiner) findInitialState(
 // member that resumes or joins never reads the file, and neither does a late initial member of a
 // cluster that began empty. cluster is nil if no peer is running.
 func (e joiner) withInitialSnapshot(
-	ctx context.Context, member server.Config, cluster *bootstrap.Cluster,
-) server.Config {
+	ctx context.Context, member member.Config, cluster *bootstrap.Cluster,
+) member.Config {
 	path := e.Entry.Snapshot
 	if path == "" || member.Join != nil {
 		return member
@@ -104,7 +104,7 @@ func (e joiner) withInitialSnapshot(
 		}
 		job := restore.Job{
 			Plan: restore.NewPlan(), Revisions: restore.Revisions{Start: start.revision},
-			Source: &etcdmigrate.SnapshotFile{FS: member.FS, Path: path},
+			Source: &migration.SnapshotFile{FS: member.FS, Path: path},
 			Review: func(l *restore.Loaded) error {
 				return cmp.Or(checkPlainRestore(ctx, member, l),
 					e.checkSnapshotRevocations(l.Outside.Revocations))
@@ -129,7 +129,7 @@ func (e joiner) withInitialSnapshot(
 }
 
 // checkPlainRestore rejects the cases in which a restore involves more than one database.
-func checkPlainRestore(ctx context.Context, member server.Config, l *restore.Loaded) error {
+func checkPlainRestore(ctx context.Context, member member.Config, l *restore.Loaded) error {
 	const remedy = `: restore it with "kvorum snapshot restore"`
 	if clusters, err := logical.Entries(l.Outside.Catalog); err != nil || len(clusters) > 0 {
 		return errors.New("the snapshot lists logical clusters" + remedy)

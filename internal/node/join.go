@@ -19,8 +19,8 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -80,10 +80,10 @@ func (e joiner) joinClient(at []string) (*client.Client, error) {
 
 // claimMembership finds this member in the cluster's member list. If it is not listed, it adds
 // itself as a learner that is promoted automatically. The slot is a used one only with
-// startup.Replacement.SelfService.
+// lifecycle.Replacement.SelfService.
 func (e joiner) claimMembership(
 	ctx context.Context, cluster *bootstrap.Cluster,
-) (member server.Config, _ error) {
+) (member member.Config, _ error) {
 	own := e.ownURLs()
 	slot, err := bootstrap.FindSlot(cluster, e.Server.Name, own)
 	lost := errors.Is(err, ErrBootstrapped) && e.Entry.AutoJoin
@@ -112,7 +112,7 @@ func (e joiner) claimMembership(
 // asFounder configures an initial member that starts late, with --join or
 // --initial-cluster-state existing. It is already a voter, and a voter cannot join without
 // state, so it bootstraps with the cluster's IDs instead, as if it had the original flags.
-func (e joiner) asFounder(cluster *bootstrap.Cluster, id uint64) (_ server.Config, ok bool) {
+func (e joiner) asFounder(cluster *bootstrap.Cluster, id uint64) (_ member.Config, ok bool) {
 	member := e.Server
 	if !hasInitialMembers(cluster) {
 		return member, false
@@ -142,7 +142,7 @@ func hasInitialMembers(cluster *bootstrap.Cluster) bool {
 	for _, m := range cluster.Members {
 		ids = append(ids, m.ID)
 	}
-	return server.ClusterIDOf(ids) == cluster.ID
+	return member.ClusterIDOf(ids) == cluster.ID
 }
 
 // addSelf adds this member to the cluster. If the response is lost, the next attempt finds the
@@ -223,10 +223,10 @@ func (e joiner) ownURLs() []string {
 }
 
 // asJoiner configures the server to join the cluster as the member with the given ID.
-func (e joiner) asJoiner(cluster *bootstrap.Cluster, id uint64, etcd bool) server.Config {
-	member := e.Server
-	member.Join = &server.Join{Cluster: cluster.ID, ID: id, Members: cluster.Members, Etcd: etcd}
-	return member
+func (e joiner) asJoiner(cluster *bootstrap.Cluster, id uint64, etcd bool) member.Config {
+	cfg := e.Server
+	cfg.Join = &member.Join{Cluster: cluster.ID, ID: id, Members: cluster.Members, Etcd: etcd}
+	return cfg
 }
 
 // idText formats an ID in hexadecimal, as etcd does.

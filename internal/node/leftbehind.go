@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/server/handshake"
-	"github.com/kvorum/kvorum/internal/startup"
+	"github.com/kvorum/kvorum/internal/lifecycle"
+	"github.com/kvorum/kvorum/internal/member/handshake"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -21,8 +21,8 @@ func (s *starter) observeLeftDisk(cause error) {
 	if s.Entry.Join.Learner {
 		add = "kvorum member add %s --peer-urls %s --auto-promote=false"
 	}
-	s.disk = startup.Disk{
-		State: startup.LeftBehind, Reason: handshake.ErrLeftBehind.Error(),
+	s.disk = lifecycle.Disk{
+		State: lifecycle.LeftBehind, Reason: handshake.ErrLeftBehind.Error(),
 		Err: usage.Errorf("%w, which may have writes that the new cluster lacks: to set its copy "+
 			"of the root aside and rejoin, run %q in the recovered pod, and restart this one",
 			handshake.ErrLeftBehind, fmt.Sprintf(add, c.Name, strings.Join(s.ownURLs(), ","))),
@@ -32,7 +32,7 @@ func (s *starter) observeLeftDisk(cause error) {
 	}
 	var err error
 	if s.identity, err = datadir.ReadIdentity(c.FS, c.DataDir); err != nil {
-		s.disk = startup.Disk{State: startup.Unusable, Err: openError(c.DataDir, err)}
+		s.disk = lifecycle.Disk{State: lifecycle.Unusable, Err: openError(c.DataDir, err)}
 	}
 }
 

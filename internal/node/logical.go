@@ -13,9 +13,9 @@ import (
 	"strconv"
 
 	"github.com/kvorum/kvorum/internal/api/portmux"
-	"github.com/kvorum/kvorum/internal/logical"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/admission"
+	"github.com/kvorum/kvorum/internal/feature/logical"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/admission"
 	"github.com/kvorum/kvorum/internal/util/address"
 )
 
@@ -23,13 +23,13 @@ import (
 func openMachine(cfg *Config, clients *certificates, leftBehind bool) (*logical.Machine, error) {
 	root := *cfg // Open changes cfg
 	root.Server.InitialCluster = maps.Clone(cfg.Server.InitialCluster)
-	root.Server.Name = cmp.Or(cfg.Server.Name, server.DefaultName)
+	root.Server.Name = cmp.Or(cfg.Server.Name, member.DefaultName)
 	urls := root.logicalURLs()
 	secure := slices.ContainsFunc(urls, address.Secure)
 	m, err := logical.Open(logical.Config{
 		Root: root.Server, Hosting: cfg.Hosting, LeftBehind: leftBehind,
 		TLS: secure, ClientCerts: secure && clients.Options.RequiresCertificates(),
-		Open: func(ctx context.Context, member server.Config) (logical.Member, error) {
+		Open: func(ctx context.Context, member member.Config) (logical.Member, error) {
 			return openLogicalMember(ctx, &root, member)
 		},
 		Listen: func(port int, divert logical.Divert) (io.Closer, error) {
@@ -116,7 +116,7 @@ type logicalMember struct {
 
 // openLogicalMember implements logical.Config.Open. c is the configuration of the root.
 func openLogicalMember(
-	ctx context.Context, c *Config, member server.Config,
+	ctx context.Context, c *Config, member member.Config,
 ) (logical.Member, error) {
 	cfg := Config{
 		Server: member, GRPC: c.GRPC, HTTP: c.HTTP, Program: c.Program,
@@ -135,7 +135,7 @@ func openLogicalMember(
 	return logicalMember{n, inbox}, nil
 }
 
-func (m logicalMember) Server() *server.Server { return m.member }
+func (m logicalMember) Server() *member.Server { return m.member }
 
 func (m logicalMember) Serve(conn net.Conn) {
 	if conn, ok := m.cfg.Server.Controller.Assign(conn, m.cfg.Server.Logical.ID); ok {

@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/api/etcd"
-	"github.com/kvorum/kvorum/internal/logical"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/handshake"
-	"github.com/kvorum/kvorum/internal/server/health"
-	"github.com/kvorum/kvorum/internal/server/local"
-	"github.com/kvorum/kvorum/internal/startup"
+	"github.com/kvorum/kvorum/internal/feature/logical"
+	"github.com/kvorum/kvorum/internal/lifecycle"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/handshake"
+	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
@@ -27,7 +27,7 @@ import (
 // use.
 type Node struct {
 	cfg     Config
-	member  *server.Server
+	member  *member.Server
 	servers *servers
 	// machine runs the logical clusters. It is nil in a member of one.
 	machine *logical.Machine
@@ -48,12 +48,12 @@ type Node struct {
 // with data loads it, and returns ctx.Err() if ctx is canceled during that time. ctx has no effect
 // after Open returns.
 func Open(ctx context.Context, cfg Config) (*Node, error) {
-	return Reopen(ctx, cfg, startup.Failure{})
+	return Reopen(ctx, cfg, lifecycle.Failure{})
 }
 
 // Reopen is like Open, for a member whose previous run has failed. With Server.Autopilot, a member
 // that cannot run on its data waits until the cluster has replaced it.
-func Reopen(ctx context.Context, cfg Config, last startup.Failure) (_ *Node, err error) {
+func Reopen(ctx context.Context, cfg Config, last lifecycle.Failure) (_ *Node, err error) {
 	cfg = cfg.withDefaults()
 	clientTLS, peerTLS, err := cfg.loadTLS(time.Now())
 	if err == nil {
@@ -115,7 +115,7 @@ func start(
 	history := startLoadProgress(listeners, cfg.Server.Logger)
 	cfg.Server.Store.OnLoadProgress = history.callback(ctx)
 	cfg.Server.DecideCorrupt = decideCorrupt(cfg.Server.Logger)
-	member, err := server.Open(cfg.Server)
+	member, err := member.Open(cfg.Server)
 	history.end()
 	if err != nil {
 		listeners.close()
@@ -164,7 +164,7 @@ func (n *Node) Ready() <-chan struct{} { return n.ready }
 // RaftAdmin Shutdown request, or on its own.
 func (n *Node) Done() <-chan struct{} { return n.done }
 
-// Err returns the reason why the node stopped on its own, such as server.ErrRemoved. It returns nil
+// Err returns the reason why the node stopped on its own, such as member.ErrRemoved. It returns nil
 // while the node is running and after a requested shutdown.
 func (n *Node) Err() error {
 	if chans.IsClosed(n.done) {
@@ -216,7 +216,7 @@ func (n *Node) runNode(ctx context.Context) {
 			ready = nil
 			// Scripts wait for this message, so it must follow the opening of the join gate.
 			n.cfg.Server.Logger.Info("ready to serve client requests",
-				"name", cmp.Or(n.cfg.Server.Name, server.DefaultName),
+				"name", cmp.Or(n.cfg.Server.Name, member.DefaultName),
 				"member-id", n.member.Local.ID().String())
 			n.servers.logServing()
 			if n.cfg.Server.AsEtcd {
@@ -241,7 +241,7 @@ func (n *Node) runNode(ctx context.Context) {
 			n.servers.close(0)
 			n.err = n.stopReason()
 			err := n.member.Close()
-			if !errors.Is(err, server.ErrRemoved) && !errors.As(n.err, new(*usage.Error)) &&
+			if !errors.Is(err, member.ErrRemoved) && !errors.As(n.err, new(*usage.Error)) &&
 				!errors.Is(err, n.member.Err()) { // already in n.err
 				n.closeErr = err
 			}
@@ -254,7 +254,7 @@ func (n *Node) runNode(ctx context.Context) {
 func (n *Node) stopReason() error {
 	err := n.member.Err()
 	switch {
-	case errors.Is(err, server.ErrRemoved):
+	case errors.Is(err, member.ErrRemoved):
 		message := "this member has been removed from the cluster; exiting (its data directory " +
 			"can be deleted)"
 		if n.cfg.Removed != "" {

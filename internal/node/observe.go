@@ -11,89 +11,89 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/feature/autopilot"
+	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/kv/command"
-	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/autopilot"
-	"github.com/kvorum/kvorum/internal/startup"
+	"github.com/kvorum/kvorum/internal/lifecycle"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
 // observation holds the facts, and what executing a plan needs in addition.
 type observation struct {
-	startup.Facts
+	lifecycle.Facts
 	cluster *bootstrap.Cluster // nil if none has responded
 	grant   autopilot.Poll     // the poll behind Replacement.Granted
 }
 
 // observeDisk examines the data directory, after migrating etcd's files if there are any.
-func (s *starter) observeDisk(last startup.Failure) {
+func (s *starter) observeDisk(last lifecycle.Failure) {
 	c := &s.Server
-	disk, id := startup.ObserveDisk(c.FS, c.DataDir, c.LogDir, last)
-	etcd, etcdErr := etcdmigrate.FindEtcdData(c.FS, c.DataDir)
+	disk, id := lifecycle.ObserveDisk(c.FS, c.DataDir, c.LogDir, last)
+	etcd, etcdErr := migration.FindEtcdData(c.FS, c.DataDir)
 	repairs := c.Autopilot && !c.ForceNewCluster && !etcd && etcdErr == nil
 	var err error
 	switch {
 	case last.Err != nil && !repairs:
 		err = fmt.Errorf("%w: %w while its directory holds etcd's data, or with "+
-			"--force-new-cluster", last.Err, startup.ErrNotRepaired)
-	case last.Err != nil, repairs && disk.State == startup.Damaged:
+			"--force-new-cluster", last.Err, lifecycle.ErrNotRepaired)
+	case last.Err != nil, repairs && disk.State == lifecycle.Damaged:
 		c.Logger.Warn("the member cannot run on its data directory", "error", disk.Err)
 		if err = datadir.CheckUsable(c.FS, c.DataDir, c.LogDir); err != nil {
 			err = usage.Errorf("%w: %w: correct that and restart the member (it stopped because: "+
-				"%w)", startup.ErrNotRepaired, err, disk.Err)
+				"%w)", lifecycle.ErrNotRepaired, err, disk.Err)
 		}
 		disk.Err = openError(c.DataDir, disk.Err)
 	default:
 		disk, err = s.prepareDisk(disk, repairs)
-		if err == nil && disk.State == startup.Empty && (etcdErr != nil || s.Entry.HadData) {
+		if err == nil && disk.State == lifecycle.Empty && (etcdErr != nil || s.Entry.HadData) {
 			err = fmt.Errorf("data directory %s: %w", c.DataDir,
 				cmp.Or(etcdErr, datadir.ErrChanged))
 		}
 		err = openError(c.DataDir, err)
 	}
 	if err != nil {
-		disk = startup.Disk{State: startup.Unusable, Err: err}
+		disk = lifecycle.Disk{State: lifecycle.Unusable, Err: err}
 	}
-	if disk.State == startup.Usable && id.Name != "" && id.Name != c.Name {
+	if disk.State == lifecycle.Usable && id.Name != "" && id.Name != c.Name {
 		disk.Reason = fmt.Sprintf("the data directory last ran as member %s, but --name is %s: "+
 			"the member was renamed, or disks were swapped", id.Name, c.Name)
 	}
-	if s.disk, s.identity = disk, id; repairs && err == nil && disk.State != startup.Usable {
+	if s.disk, s.identity = disk, id; repairs && err == nil && disk.State != lifecycle.Usable {
 		s.polls = s.servePolls()
 	}
 }
 
 // prepareDisk selects the layout of a directory that needs no repair. Whatever else is wrong with
-// it, server.Open reports.
-func (s *starter) prepareDisk(disk startup.Disk, repairs bool) (startup.Disk, error) {
+// it, member.Open reports.
+func (s *starter) prepareDisk(disk lifecycle.Disk, repairs bool) (lifecycle.Disk, error) {
 	c := &s.Server
 	if err := s.checkBeforeMigration(); err != nil {
 		return disk, err
 	}
-	if err := server.PrepareDataDir(*c); err != nil {
+	if err := member.PrepareDataDir(*c); err != nil {
 		return disk, err
 	}
 	id, readErr := datadir.ReadIdentity(c.FS, c.DataDir)
 	started := id.Complete || readErr != nil && !errors.Is(readErr, datadir.ErrForeign)
-	etcd, etcdErr := etcdmigrate.FindEtcdData(c.FS, c.DataDir)
+	etcd, etcdErr := migration.FindEtcdData(c.FS, c.DataDir)
 	switch {
 	case errors.As(readErr, new(*os.PathError)):
-		// The member must not resume: if the error passed, server.Open could bootstrap a cluster.
+		// The member must not resume: if the error passed, member.Open could bootstrap a cluster.
 		dir, err := datadir.Open(c.FS, c.DataDir) // its errors have remedies
 		if err != nil {
 			return disk, err
 		}
 		return disk, errors.Join(readErr, dir.Close())
-	case disk.State == startup.Removed && s.rejoins() && !c.ForceNewCluster:
+	case disk.State == lifecycle.Removed && s.rejoins() && !c.ForceNewCluster:
 	case c.ForceNewCluster, started, etcd:
-		disk.State, disk.Reason, disk.Err = startup.Usable, "", nil
+		disk.State, disk.Reason, disk.Err = lifecycle.Usable, "", nil
 		return disk, nil
 	case etcdErr != nil:
 		return disk, etcdErr
 	case !repairs:
-		disk.State, disk.Err = startup.Empty, nil
+		disk.State, disk.Err = lifecycle.Empty, nil
 		return disk, nil
 	}
 	dir, err := datadir.Open(c.FS, c.DataDir)
@@ -106,32 +106,32 @@ func (s *starter) prepareDisk(disk startup.Disk, repairs bool) (startup.Disk, er
 
 // observe gathers the facts. A member with usable data sends no request.
 func (s *starter) observe(ctx context.Context) observation {
-	o := observation{Facts: startup.Facts{
-		Disk: s.disk, Repairs: s.polls != nil, Alone: !s.HasPeers, Timeout: startup.NoTimeout,
+	o := observation{Facts: lifecycle.Facts{
+		Disk: s.disk, Repairs: s.polls != nil, Alone: !s.HasPeers, Timeout: lifecycle.NoTimeout,
 		Waited: time.Since(s.began),
 	}}
-	if s.disk.State == startup.Usable || s.disk.State == startup.Unusable {
+	if s.disk.State == lifecycle.Usable || s.disk.State == lifecycle.Unusable {
 		return o
 	}
 	var err error
 	o.Founding.SetAside, err = datadir.FindSetAside(s.Server.FS, s.Server.DataDir)
-	if err != nil && s.disk.State == startup.Empty {
-		o.Disk = startup.Disk{State: startup.Unusable, Err: err}
+	if err != nil && s.disk.State == lifecycle.Empty {
+		o.Disk = lifecycle.Disk{State: lifecycle.Unusable, Err: err}
 		return o
 	}
 	if o.Waited < minObserveInterval && (s.addsItself() || s.Entry.Discovery != nil) {
 		s.listeners.serveProbes(waitsForCluster, s.Server.Logger) // even one round may be long
 	}
 	if s.Set != nil {
-		o.Kind, o.Unwanted = startup.Pod, s.observePods(ctx).Gone(s.Server.Name)
+		o.Kind, o.Unwanted = lifecycle.Pod, s.observePods(ctx).Gone(s.Server.Name)
 	} else if s.Entry.AutoJoin {
-		o.Kind = startup.Pod
+		o.Kind = lifecycle.Pod
 	}
-	switch rejoins := s.disk.State == startup.Removed && s.rejoins(); {
-	case s.disk.State == startup.LeftBehind:
+	switch rejoins := s.disk.State == lifecycle.Removed && s.rejoins(); {
+	case s.disk.State == lifecycle.LeftBehind:
 		s.observeRecovered(ctx, &o)
-	case s.disk.State != startup.Empty && !rejoins:
-		if o.Waited >= startup.PollWindow { // usually, a poll brings the grant before that
+	case s.disk.State != lifecycle.Empty && !rejoins:
+		if o.Waited >= lifecycle.PollWindow { // usually, a poll brings the grant before that
 			cluster, _ := s.findCluster(ctx)
 			s.observeSlot(ctx, &o, cluster)
 		}
@@ -165,13 +165,13 @@ var waitsForCluster = etcdhttp.Waiting{
 // discovery service.
 func (s *starter) observeListed(ctx context.Context, o *observation) {
 	if err := s.resolveInitialCluster(ctx); err != nil {
-		o.Cluster = startup.Cluster{Slot: startup.Mismatch, Err: err}
+		o.Cluster = lifecycle.Cluster{Slot: lifecycle.Mismatch, Err: err}
 		return
 	}
 	o.Alone, o.Founding.Allowed = len(s.Server.InitialCluster) < 2, !s.Entry.Existing
 	if o.Founding.Allowed && o.Alone && !o.Repairs {
 		if err := s.findFormerPeers(ctx); err != nil {
-			o.Cluster = startup.Cluster{Slot: startup.Used, Err: err}
+			o.Cluster = lifecycle.Cluster{Slot: lifecycle.Used, Err: err}
 			return
 		}
 	}
@@ -204,14 +204,14 @@ func (s *starter) observeListed(ctx context.Context, o *observation) {
 	}
 	s.observeSlot(ctx, o, cluster)
 	switch slot := o.Cluster.Slot; {
-	case slot == startup.Used && o.Repairs:
-	case slot == startup.Unused && s.isClaimed() && !hasInitialMembers(cluster):
+	case slot == lifecycle.Used && o.Repairs:
+	case slot == lifecycle.Unused && s.isClaimed() && !hasInitialMembers(cluster):
 		// The member is being replaced, so its flags may predate other changes.
 	case !s.Entry.Existing:
 		o.Cluster.Slot, o.Cluster.Err = s.founderSlot(ctx, cluster)
 	case !s.Entry.ListsRemoved:
 		if err := s.compareWith(ctx, cluster); err != nil {
-			o.Cluster.Slot = startup.Mismatch
+			o.Cluster.Slot = lifecycle.Mismatch
 			o.Cluster.Err = usage.Errorf("error validating peerURLs of cluster %x at %s: %w: %s",
 				cluster.ID, cluster.At, err, s.howToJoin(cluster))
 		}
@@ -227,22 +227,22 @@ func (s *starter) observeSlot(ctx context.Context, o *observation, cluster *boot
 		return
 	}
 	slot, err := bootstrap.FindSlot(cluster, s.Server.Name, s.ownURLs())
-	c := startup.Cluster{Slot: startup.Mismatch, Err: bootstrapError(err), Quorum: cluster.Quorum}
+	c := lifecycle.Cluster{Slot: lifecycle.Mismatch, Err: bootstrapError(err), Quorum: cluster.Quorum}
 	switch {
 	case s.joining != 0 && s.joining != cluster.ID:
 		c.Err = fmt.Errorf("discovered two running clusters, %x and %x at %s: correct --join or "+
 			"--discover", s.joining, cluster.ID, cluster.At)
 	case errors.Is(err, ErrBootstrapped):
-		c.Slot, s.sawUsed, s.confirmedUsed = startup.Used, true, s.confirmedUsed || c.Quorum
+		c.Slot, s.sawUsed, s.confirmedUsed = lifecycle.Used, true, s.confirmedUsed || c.Quorum
 	case err != nil:
 	case slot.ID != 0:
-		c.Slot = startup.Unused
-	case s.confirmedUsed && !s.rejoins() && s.disk.State == startup.Empty:
-		c.Err = server.ErrRemoved // by an operator, whose next step is to add the member again
+		c.Slot = lifecycle.Unused
+	case s.confirmedUsed && !s.rejoins() && s.disk.State == lifecycle.Empty:
+		c.Err = member.ErrRemoved // by an operator, whose next step is to add the member again
 	default:
-		c.Slot = startup.Unlisted
+		c.Slot = lifecycle.Unlisted
 	}
-	if s.disk.State == startup.Removed {
+	if s.disk.State == lifecycle.Removed {
 		position, err := s.peerClient().Position(ctx, cluster.Address())
 		isEtcd := errors.Is(err, errors.ErrUnsupported) // it reports only its current members
 		c.History, c.Quorum = position.History, c.Quorum && (err == nil || isEtcd)
@@ -255,9 +255,9 @@ func (s *starter) observeSlot(ctx context.Context, o *observation, cluster *boot
 	o.cluster, o.Cluster = cluster, c
 }
 
-// isClaimed implements startup.Replacement.Claimed.
+// isClaimed implements lifecycle.Replacement.Claimed.
 func (s *starter) isClaimed() bool {
-	return s.sawUsed && s.disk.State == startup.Empty ||
+	return s.sawUsed && s.disk.State == lifecycle.Empty ||
 		s.polls != nil && s.polls.claimed.Err() != nil
 }
 
@@ -266,24 +266,24 @@ func (s *starter) observeReplacement(ctx context.Context, o *observation) {
 	r, poll := &o.Replacement, s.polls.decision()
 	s.polls.setEarlier(r.Claimed || o.Founding.Evidence != "")
 	// A leftover of the cluster from before a recovery keeps polling the old addresses.
-	leftover := poll.NoQuorum && o.Cluster.Quorum && o.Cluster.Slot != startup.Used
+	leftover := poll.NoQuorum && o.Cluster.Quorum && o.Cluster.Slot != lifecycle.Used
 	switch {
 	case poll.Grant != nil:
 		o.grant, r.Granted = poll, true
-		o.Cluster = startup.Cluster{Slot: startup.Unused, Quorum: true, History: poll.History}
+		o.Cluster = lifecycle.Cluster{Slot: lifecycle.Unused, Quorum: true, History: poll.History}
 	case poll.Refusal != "" && !leftover:
 		r.Refusal = command.Shorten(poll.Refusal)
-		if !poll.NoQuorum && s.disk.State == startup.Reverted {
-			o.Cluster.Slot, o.Cluster.Quorum = startup.Used, true
+		if !poll.NoQuorum && s.disk.State == lifecycle.Reverted {
+			o.Cluster.Slot, o.Cluster.Quorum = lifecycle.Used, true
 		}
-	case o.Waited >= 2*startup.PollWindow:
+	case o.Waited >= 2*lifecycle.PollWindow:
 		for _, u := range s.ownURLs() {
 			found, err := s.peerClient().Probe(ctx, bootstrap.Address{URL: u})
 			if err == nil && found.Cluster != nil {
 				r.Duplicate = u
 			}
 		}
-		r.SelfService = s.Entry.AutoJoin && o.Cluster.Slot == startup.Used &&
+		r.SelfService = s.Entry.AutoJoin && o.Cluster.Slot == lifecycle.Used &&
 			s.isEtcdVoter(ctx, o.cluster)
 	}
 }

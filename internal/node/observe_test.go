@@ -10,9 +10,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/autopilot"
-	"github.com/kvorum/kvorum/internal/startup"
+	"github.com/kvorum/kvorum/internal/feature/autopilot"
+	"github.com/kvorum/kvorum/internal/lifecycle"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/testutil/readfault"
 )
@@ -20,7 +20,7 @@ import (
 func newStarter(fs vfs.FS) *starter {
 	return &starter{
 		listeners: &listeners{peerMux: http.NewServeMux()},
-		joiner: joiner{&Config{Server: server.Config{
+		joiner: joiner{&Config{Server: member.Config{
 			Name: "a", FS: fs, DataDir: "data", Logger: slog.New(slog.DiscardHandler),
 		}}},
 	}
@@ -31,11 +31,11 @@ func TestReadErrorInAnEmptyDirectory(t *testing.T) {
 		for fault := range readfault.Each() {
 			s := newStarter(fault.On(vfs.NewMem()))
 			s.Server.Autopilot = autopilot
-			s.observeDisk(startup.Failure{})
+			s.observeDisk(lifecycle.Failure{})
 			// A usable directory is opened without joining, and only polls make a founder look for
 			// an earlier cluster.
-			empty := s.disk.State == startup.Empty
-			if s.disk.State == startup.Usable || empty && autopilot && s.polls == nil ||
+			empty := s.disk.State == lifecycle.Empty
+			if s.disk.State == lifecycle.Usable || empty && autopilot && s.polls == nil ||
 				fault.Err() == nil && !empty {
 				t.Errorf("autopilot %t, %v: %+v", autopilot, fault.Err(), s.disk)
 			}
@@ -50,9 +50,9 @@ func TestReadErrorAfterSetAside(t *testing.T) {
 	}
 	for fault := range readfault.Each() {
 		s := newStarter(fault.On(fs))
-		s.observeDisk(startup.Failure{})
-		plan := startup.Decide(s.observe(t.Context()).Facts)
-		if plan.Action != startup.Wait && (plan.Action != startup.Refuse || fault.Err() == nil) {
+		s.observeDisk(lifecycle.Failure{})
+		plan := lifecycle.Decide(s.observe(t.Context()).Facts)
+		if plan.Action != lifecycle.Wait && (plan.Action != lifecycle.Refuse || fault.Err() == nil) {
 			t.Errorf("%v: %v", fault.Err(), plan)
 		}
 	}
@@ -61,7 +61,7 @@ func TestReadErrorAfterSetAside(t *testing.T) {
 func TestIgnoredFlagsBootstrapNothing(t *testing.T) {
 	s := newStarter(vfs.NewMem())
 	s.Entry.HadData = true
-	if s.observeDisk(startup.Failure{}); s.disk.State != startup.Unusable {
+	if s.observeDisk(lifecycle.Failure{}); s.disk.State != lifecycle.Unusable {
 		t.Errorf("got %+v", s.disk)
 	}
 }
@@ -72,10 +72,10 @@ func TestRestoreUnderAWaitingMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := newStarter(fs)
-	s.observeDisk(startup.Failure{})
+	s.observeDisk(lifecycle.Failure{})
 	expectRemedy := func(want string) {
 		t.Helper()
-		s.report(startup.Decide(s.observe(t.Context()).Facts))
+		s.report(lifecycle.Decide(s.observe(t.Context()).Facts))
 		if why := s.listeners.why.Load(); why == nil || !strings.Contains(why.Remedy, want) {
 			t.Errorf("got %+v, want the remedy %q", why, want)
 		}
@@ -90,9 +90,9 @@ func TestRestoreUnderAWaitingMember(t *testing.T) {
 
 	seen := s.observe(t.Context())
 	seen.Replacement.Granted, seen.grant.Grant = true, &autopilot.Grant{ID: 3}
-	_, err = s.execute(t.Context(), startup.Decide(seen.Facts), seen)
+	_, err = s.execute(t.Context(), lifecycle.Decide(seen.Facts), seen)
 	if now, _ := datadir.ReadIdentity(fs, "data"); now != restored ||
-		!errors.Is(err, startup.ErrNotRepaired) {
+		!errors.Is(err, lifecycle.ErrNotRepaired) {
 		t.Errorf("the replacement returned %v, and left the identity %+v", err, now)
 	}
 }
@@ -104,16 +104,16 @@ func TestInvalidPasswordAdmitsAReplacementWithoutItsGrant(t *testing.T) {
 		s := newStarter(vfs.NewMem())
 		s.Server.InitialCluster, s.RootPasswordErr = map[string][]string{"a": own}, invalid
 		seen := observation{
-			Facts: startup.Facts{
-				Disk: startup.Disk{State: startup.Empty}, Repairs: true,
-				Cluster:     startup.Cluster{Slot: startup.Unused, Quorum: true},
-				Replacement: startup.Replacement{Claimed: lost},
+			Facts: lifecycle.Facts{
+				Disk: lifecycle.Disk{State: lifecycle.Empty}, Repairs: true,
+				Cluster:     lifecycle.Cluster{Slot: lifecycle.Unused, Quorum: true},
+				Replacement: lifecycle.Replacement{Claimed: lost},
 			},
 			cluster: &bootstrap.Cluster{
 				ID: 1, Members: []bootstrap.Member{{ID: 3, PeerURLs: own, IsLearner: true}},
 			},
 		}
-		_, err := s.execute(t.Context(), startup.Decide(seen.Facts), seen)
+		_, err := s.execute(t.Context(), lifecycle.Decide(seen.Facts), seen)
 		if !errors.Is(err, want) {
 			t.Errorf("a member has run at this address: %t; got %v, want %v", lost, err, want)
 		}

@@ -18,9 +18,9 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/feature/logical"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/logical"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 )
@@ -55,7 +55,7 @@ type peerGate struct {
 	client  bootstrap.PeerClient
 	log     *slog.Logger
 	machine *logical.Machine
-	member  atomic.Pointer[server.Server] // nil until the member is open
+	member  atomic.Pointer[member.Server] // nil until the member is open
 
 	mu sync.Mutex
 	// names maps each known peer URL to its member's name. It keeps former members, which learn of
@@ -93,7 +93,7 @@ func newPeerGate(c *Config, clients, peers *certificates, machine *logical.Machi
 }
 
 // addConfigured adds the members with which the member bootstraps or joins its cluster.
-func (g *peerGate) addConfigured(c *server.Config) {
+func (g *peerGate) addConfigured(c *member.Config) {
 	for name, urls := range c.InitialCluster {
 		// An http URL may be the default, whose host is in the certificates of many clients.
 		if secureHosts(urls) != nil {

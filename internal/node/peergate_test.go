@@ -17,9 +17,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/net/http2"
 
+	"github.com/kvorum/kvorum/internal/feature/logical"
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/logical"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
 	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
@@ -216,7 +216,7 @@ func TestPeerPortAdmitsMembersThatHaveYetToSwitchToTLS(t *testing.T) {
 	s := startSecureCluster(t, 1, func(*secureCluster, *Config) {})
 	s.enableAuth()
 	caller := s.ca.Issue("old", "old", "localhost")
-	s.nodes[0].servers.listeners.peerGate.addConfigured(&server.Config{
+	s.nodes[0].servers.listeners.peerGate.addConfigured(&member.Config{
 		InitialCluster: map[string][]string{"m0": {"http://localhost:2380"}},
 	})
 	if s.connect(caller, s.peers[0], "") != nil {

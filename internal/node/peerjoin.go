@@ -12,7 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/util/origin"
 )
 
@@ -30,7 +30,7 @@ type peerJoinResponse struct {
 }
 
 // withPeerJoin adds peerJoinPath to the peer handler of a running member.
-func withPeerJoin(member *server.Server, next http.Handler) http.Handler {
+func withPeerJoin(member *member.Server, next http.Handler) http.Handler {
 	join := origin.Guard(jsonHandler(func(ctx context.Context, urls []string) peerJoinResponse {
 		resp, err := member.Cluster.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: urls})
 		if err != nil {

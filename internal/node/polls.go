@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/feature/autopilot"
 	"github.com/kvorum/kvorum/internal/kv/command"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/autopilot"
-	"github.com/kvorum/kvorum/internal/startup"
+	"github.com/kvorum/kvorum/internal/lifecycle"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/origin"
@@ -22,7 +22,7 @@ const refusalLifetime = 5 * time.Second
 // pollServer serves a member's request to be replaced on its peer address, and records the
 // responses. Package autopilot describes the protocol. It is safe for concurrent use.
 type pollServer struct {
-	member   server.Config
+	member   member.Config
 	holdings autopilot.Holdings
 	// claimed is canceled once a cluster has reported that a member has run at this address.
 	claimed     context.Context
@@ -42,7 +42,7 @@ func (s *starter) servePolls() *pollServer {
 		// If the disk is mounted later, its files must be verified first.
 		Location: autopilot.Locate(s.Server.DataDir, s.Server.LogDir),
 	}
-	if s.disk.State == startup.Empty {
+	if s.disk.State == lifecycle.Empty {
 		r.Empty, r.Earlier, r.Member = true, true, 0
 	}
 	p := &pollServer{member: s.Server, holdings: s.disk.Holdings, request: r}

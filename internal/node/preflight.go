@@ -15,12 +15,12 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/raft/backupflags"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/health"
-	"github.com/kvorum/kvorum/internal/server/monitor"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/durable"
@@ -109,14 +109,14 @@ func (c Config) CheckSettings() error {
 // it has converted etcd's data, when etcd no longer starts.
 func (c *Config) checkBeforeMigration() error {
 	s := c.Server
-	if !etcdmigrate.HasEtcdData(s.FS, s.DataDir) {
+	if !migration.HasEtcdData(s.FS, s.DataDir) {
 		return nil
 	}
 	token, _ := auth.ParseOptions(s.AuthToken) // CheckSettings reports the error
 	if tlsconfig.IsPipe(token.PublicKey) || tlsconfig.IsPipe(token.PrivateKey) {
 		s.AuthToken = "" // its keys can be read only once
 	}
-	s.Logger = nil // server.Open logs the same warnings
+	s.Logger = nil // member.Open logs the same warnings
 	return s.CheckSettings()
 }
 
@@ -127,7 +127,7 @@ func (c *Config) checkBootstrap(ctx context.Context) error {
 		return nil
 	case c.Server.ForceNewCluster:
 		return fmt.Errorf("%w: %s has none: correct --data-dir, or omit --force-new-cluster",
-			server.ErrNoData, c.Server.DataDir)
+			member.ErrNoData, c.Server.DataDir)
 	case c.Entry.Existing, len(c.Entry.Join.At) > 0:
 		return nil
 	}
@@ -206,8 +206,8 @@ func (c *Config) knownPeers(ctx context.Context, client bootstrap.PeerClient) ma
 	return peers
 }
 
-// next implements server.Config.Next.
-func (c Config) next() (server.Config, error) {
+// next implements member.Config.Next.
+func (c Config) next() (member.Config, error) {
 	next := new(c)
 	if c.Reload != nil {
 		var err error

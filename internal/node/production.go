@@ -4,15 +4,15 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
 // reviewSettings applies the production checklist to the settings in effect.
-func reviewSettings(c *Config, member *server.Server) *health.Review {
+func reviewSettings(c *Config, member *member.Server) *health.Review {
 	s, clients, peers := &c.Server, c.ClientTLS.Options, c.PeerTLS.Options
 	var found health.Member
 	check := func(fails bool, code health.Code, detail string) {

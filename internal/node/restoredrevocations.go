@@ -15,7 +15,7 @@ import (
 func (c *Config) checkRestoredRevocations() error {
 	fs, dir := c.Server.FS, c.Server.DataDir
 	id, err := datadir.ReadIdentity(fs, dir)
-	if c.SharedCRLFile != "" || err != nil { // server.Open reports an unusable directory
+	if c.SharedCRLFile != "" || err != nil { // member.Open reports an unusable directory
 		return nil
 	}
 	// The first start sets the disk ID. An upgrade must not stop a member that is in service.

@@ -12,10 +12,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kvorum/kvorum/internal/cluster/crlexchange"
+	"github.com/kvorum/kvorum/internal/feature/pki"
 	"github.com/kvorum/kvorum/internal/kv/command"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/origin"
@@ -37,7 +37,7 @@ type revocations struct {
 	isShared bool
 	// lists has an entry for each certificates.kind that has a trusted CA file and a list.
 	lists    map[string]*tlsconfig.SharedLists
-	exchange *crlexchange.Exchange // nil until startExchange is called
+	exchange *pki.Exchange // nil until startExchange is called
 	// ownFiles has the member's own certificates, for each key of lists.
 	ownFiles map[string][]string
 	// exchangeTLS is Server.PeerTLS without any list, or nil if that is unusable.
@@ -144,7 +144,7 @@ func (r *revocations) startExchange(c *Config) {
 	if r.exchangeTLS != nil {
 		client.TLS = r.exchangeTLS
 	}
-	cfg := crlexchange.Config{
+	cfg := pki.Config{
 		Lists: r.lists, Client: client, Logger: c.Server.Logger, FS: c.Server.FS,
 		File: filepath.Join(c.Server.DataDir, fixturesDir, revokedPeersFile),
 	}
@@ -158,7 +158,7 @@ func (r *revocations) startExchange(c *Config) {
 	if own := r.ownFiles["peer"]; own != nil {
 		cfg.CertFile, cfg.ClientCertFile = own[0], own[1]
 	}
-	r.exchange = crlexchange.Start(cfg)
+	r.exchange = pki.Start(cfg)
 	if r.isShared {
 		c.Server.RevocationLists = r.exchange.ForBackup
 	}
@@ -175,16 +175,16 @@ func (r *revocations) loadExchangeTLS(peers *certificates) {
 	r.exchangeTLS, _ = o.Client() // loadTLS reports the error
 }
 
-// exchangeMember is the crlexchange.Member of a server.
-type exchangeMember struct{ *server.Server }
+// exchangeMember is the pki.Member of a server.
+type exchangeMember struct{ *member.Server }
 
-func (m exchangeMember) Peers() (others []crlexchange.Peer, isVoter bool) {
+func (m exchangeMember) Peers() (others []pki.Peer, isVoter bool) {
 	for _, p := range m.Local.Members() {
 		if p.ID == m.Local.ID() {
 			isVoter = !p.IsLearner
 			continue
 		}
-		others = append(others, crlexchange.Peer{
+		others = append(others, pki.Peer{
 			Name: cmp.Or(p.Name, p.ID.String()), URLs: p.PeerURLs, IsVoter: !p.IsLearner,
 		})
 	}
@@ -196,7 +196,7 @@ func (m exchangeMember) Replicated() [][]byte { return m.Revocations() }
 func (m exchangeMember) Replicate(ctx context.Context, lists [][]byte) error {
 	r := &command.Revocations{Lists: lists}
 	if r.IsTooLarge() {
-		return fmt.Errorf("%w, whose limit is %s", crlexchange.ErrTooLarge,
+		return fmt.Errorf("%w, whose limit is %s", pki.ErrTooLarge,
 			budget.FormatSize(command.MaxRevocationsBytes))
 	}
 	return m.ReplicateRevocations(ctx, r)
@@ -205,7 +205,7 @@ func (m exchangeMember) Replicate(ctx context.Context, lists [][]byte) error {
 // attachRevocations exchanges the lists of r, which may be nil, with the other members, and adds
 // the route for them to peerHandler.
 func attachRevocations(
-	r *revocations, member *server.Server, peerHandler http.Handler,
+	r *revocations, member *member.Server, peerHandler http.Handler,
 ) http.Handler {
 	if !r.involvesPeers() {
 		return peerHandler
@@ -213,7 +213,7 @@ func attachRevocations(
 	r.exchange.Attach(exchangeMember{member})
 	exchange := origin.Guard(r.exchange)
 	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
-		if request.Method == http.MethodPost && request.URL.Path == crlexchange.Path {
+		if request.Method == http.MethodPost && request.URL.Path == pki.Path {
 			exchange.ServeHTTP(w, request)
 			return
 		}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/member"
 )
 
 const (
@@ -26,7 +26,7 @@ const (
 // until then. The join gate is not sufficient, because some clients may pass it. A nil authGate
 // admits everyone.
 type authGate struct {
-	member *server.Server
+	member *member.Server
 	// passed is set once the start is complete. An administrator can then disable authentication.
 	passed atomic.Bool
 }
@@ -34,7 +34,7 @@ type authGate struct {
 // startAuthGate returns a gate, and a channel that is closed after joined, once the gate is open.
 // Its goroutine exits when the member stops, at the latest.
 func startAuthGate(
-	cfg *Config, member *server.Server, joined <-chan struct{},
+	cfg *Config, member *member.Server, joined <-chan struct{},
 ) (*authGate, <-chan struct{}) {
 	if cfg.RootPassword == "" {
 		return nil, joined

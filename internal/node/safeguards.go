@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/archiver"
-	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/feature/backup"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -28,8 +28,8 @@ func (c *Config) safeguards() map[string]string {
 		add(flag, len(items) > 0, digest(slices.Sorted(slices.Values(items))))
 	}
 
-	add("max-request-bytes", true, cmp.Or(s.MaxRequestBytes, server.DefaultMaxRequestBytes))
-	add("max-txn-ops", true, cmp.Or(s.MaxTxnOps, server.DefaultMaxTxnOps))
+	add("max-request-bytes", true, cmp.Or(s.MaxRequestBytes, member.DefaultMaxRequestBytes))
+	add("max-txn-ops", true, cmp.Or(s.MaxTxnOps, member.DefaultMaxTxnOps))
 	add("max-leases", s.MaxLeases > 0, s.MaxLeases)
 	add("quota-backend-bytes", s.Tuning.QuotaBytes != 0, s.Tuning.QuotaBytes)
 	add("auto-compaction-retention", s.Tuning.CompactionPeriod != 0, s.Tuning.CompactionPeriod)
@@ -79,6 +79,6 @@ func (c *Config) guardedArchive() *archive.Config {
 		return nil
 	}
 	a, fs, dir := *c.Server.Archive, c.Server.FS, c.Server.DataDir
-	a.CheckStore = func() error { return archiver.CheckMount(fs, datadir.Home(fs, dir), a.Store) }
+	a.CheckStore = func() error { return backup.CheckMount(fs, datadir.Home(fs, dir), a.Store) }
 	return &a
 }

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/cluster/statefulset"
-	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/lifecycle"
+	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
 
@@ -18,7 +18,7 @@ const canStopInterval = 500 * time.Millisecond
 // awaitCanStop keeps a terminating pod in service until "kvorum status --can-stop" would succeed
 // for it. Kubernetes cannot cancel a termination, so the pod also stops after a timeout, or if
 // waiting cannot help.
-func (n *Node) awaitCanStop(pods statefulset.Pods) {
+func (n *Node) awaitCanStop(pods lifecycle.Pods) {
 	log, logged := n.cfg.Server.Logger, ""
 	timeout, err := pods.CanStopTimeout()
 	if err != nil {
@@ -49,7 +49,7 @@ func (n *Node) awaitCanStop(pods statefulset.Pods) {
 const minHandoverTimeout = 7 * time.Second
 
 // handOverClusters moves the logical clusters off a pod that a scale-down removes.
-func (n *Node) handOverClusters(pods statefulset.Pods) {
+func (n *Node) handOverClusters(pods lifecycle.Pods) {
 	timeout, _ := pods.CanStopTimeout() // 0 if it is invalid
 	ctx, cancel := context.WithTimeout(context.Background(), max(timeout, minHandoverTimeout))
 	defer cancel()

@@ -22,10 +22,10 @@ import (
 	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/api/raftadmin"
 	"github.com/kvorum/kvorum/internal/api/rest"
-	"github.com/kvorum/kvorum/internal/logical"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/local"
-	"github.com/kvorum/kvorum/internal/server/monitor"
+	"github.com/kvorum/kvorum/internal/feature/logical"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/local"
+	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
 	"github.com/kvorum/kvorum/internal/telemetry/tracing"
@@ -70,7 +70,7 @@ type servers struct {
 // startServers serves member on the listeners and takes ownership of them. stop requests a graceful
 // shutdown of the node.
 func startServers(
-	cfg *Config, member *server.Server, machine *logical.Machine, listeners *listeners,
+	cfg *Config, member *member.Server, machine *logical.Machine, listeners *listeners,
 	meter *metrics.Metrics, diag *diagnostics.Recorder, stop func(),
 ) (*servers, error) {
 	log, joined := cfg.Server.Logger, member.Ready()
@@ -186,7 +186,7 @@ func (d *servers) serveHTTP(ports []*portmux.Port, early *startupHandler, server
 
 // newGRPCServer creates the gRPC server on which the services are registered.
 func (d *servers) newGRPCServer(
-	cfg *Config, member *server.Server, gate *authGate, traced stats.Handler,
+	cfg *Config, member *member.Server, gate *authGate, traced stats.Handler,
 ) *grpcserver.Server {
 	return etcd.NewServer(etcd.MemberOf(member), etcd.Options{
 		Settings: cfg.GRPC, MaxRequestBytes: member.Local.MaxRequestBytes(),
@@ -210,7 +210,7 @@ func (d *servers) newGRPCServer(
 
 // webConfig returns the configuration of the HTTP endpoints.
 func webConfig(
-	c *Config, member *server.Server, machine *logical.Machine, meter *metrics.Metrics,
+	c *Config, member *member.Server, machine *logical.Machine, meter *metrics.Metrics,
 	diag *diagnostics.Recorder,
 ) etcdhttp.Config {
 	page := console.Config{ReadOnly: c.HTTP.ConsoleReadOnly, Notes: diag, History: meter.History}

@@ -11,11 +11,11 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/logical"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/autopilot"
-	"github.com/kvorum/kvorum/internal/server/handshake"
-	"github.com/kvorum/kvorum/internal/startup"
+	"github.com/kvorum/kvorum/internal/feature/autopilot"
+	"github.com/kvorum/kvorum/internal/feature/logical"
+	"github.com/kvorum/kvorum/internal/lifecycle"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/handshake"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/retry"
 )
@@ -29,7 +29,7 @@ const (
 	maxLoggedWaits  = 16
 )
 
-// starter takes a server or a pod through the steps of package startup. This file executes the
+// starter takes a server or a pod through the steps of package lifecycle. This file executes the
 // plans, and observe.go gathers the facts. It belongs to one goroutine.
 type starter struct {
 	joiner    // has a private copy of the configuration
@@ -38,7 +38,7 @@ type starter struct {
 	began     time.Time
 
 	// The directory is observed once. A volume that is mounted later requires a restart.
-	disk     startup.Disk
+	disk     lifecycle.Disk
 	identity datadir.Identity
 	etcd     bool // the directory has the files of a removed etcd member
 
@@ -67,8 +67,8 @@ type starter struct {
 // prepareMember returns the configuration with which to open the member. It may wait for other
 // members until ctx is canceled.
 func prepareMember(
-	ctx context.Context, cfg Config, l *listeners, machine *logical.Machine, last startup.Failure,
-) (server.Config, error) {
+	ctx context.Context, cfg Config, l *listeners, machine *logical.Machine, last lifecycle.Failure,
+) (member.Config, error) {
 	cfg.Server.InitialCluster = maps.Clone(cfg.Server.InitialCluster)
 	s := &starter{joiner: joiner{&cfg}, listeners: l, machine: machine}
 	s.Server.HasQuorum = s.hasQuorum
@@ -78,8 +78,8 @@ func prepareMember(
 		s.observeDisk(last)
 	}
 	defer func() { s.polls.close() }()
-	if s.polls != nil || s.disk.State == startup.LeftBehind ||
-		s.addsItself() && s.disk.State != startup.Usable {
+	if s.polls != nil || s.disk.State == lifecycle.LeftBehind ||
+		s.addsItself() && s.disk.State != lifecycle.Usable {
 		s.serveHosted()
 	}
 	s.began = time.Now()
@@ -87,9 +87,9 @@ func prepareMember(
 	for {
 		seen := s.observe(ctx)
 		if ctx.Err() != nil { // an interrupted probe does not show that a peer is down
-			return server.Config{}, ctx.Err()
+			return member.Config{}, ctx.Err()
 		}
-		plan := startup.Decide(seen.Facts)
+		plan := lifecycle.Decide(seen.Facts)
 		s.report(plan)
 		switch member, err := s.execute(ctx, plan, seen); {
 		case err == nil:
@@ -104,7 +104,7 @@ func prepareMember(
 // serveHosted reports to "kvorum recover" whether this member has files, and the logical clusters,
 // which run while it waits.
 func (s *starter) serveHosted() {
-	hosted, empty := s.Server.Hosted, s.disk.State == startup.Empty
+	hosted, empty := s.Server.Hosted, s.disk.State == lifecycle.Empty
 	s.listeners.peerStartupMux(s.Server.Logger).HandleFunc("GET "+bootstrap.PositionPath,
 		func(w http.ResponseWriter, r *http.Request) {
 			bootstrap.LogPosition{Empty: empty, Clusters: hosted.Positions()}.ServeHTTP(w, r)
@@ -115,18 +115,18 @@ func (s *starter) serveHosted() {
 var errObserveAgain = errors.New("the member cannot start yet")
 
 // report logs a plan, and shows a wait to probes and to "kvorum status".
-func (s *starter) report(plan startup.Plan) {
+func (s *starter) report(plan lifecycle.Plan) {
 	if time.Since(s.loggedSince) > planLogInterval {
 		s.logged, s.loggedSince = map[string]bool{}, time.Now()
 	}
 	switch plan.Action {
-	case startup.Refuse:
+	case lifecycle.Refuse:
 		return // the caller reports the error
-	case startup.Wait:
+	case lifecycle.Wait:
 		// An exit would stop the logical clusters and, in a pod, the restore command.
 		if s.hasOtherData() {
-			plan = startup.Plan{
-				Action: startup.Wait, Remedy: "restart the member to use that data",
+			plan = lifecycle.Plan{
+				Action: lifecycle.Wait, Remedy: "restart the member to use that data",
 				Reason: "data was restored or mounted in the data directory after the member " +
 					"started",
 			}
@@ -134,7 +134,7 @@ func (s *starter) report(plan startup.Plan) {
 		s.listeners.serveProbes(etcdhttp.Waiting{Reason: plan.Reason, Remedy: plan.Remedy},
 			s.Server.Logger)
 		// The members of a new cluster never start at exactly the same time.
-		early := s.disk.State == startup.Empty && time.Since(s.began) < startup.PollWindow
+		early := s.disk.State == lifecycle.Empty && time.Since(s.began) < lifecycle.PollWindow
 		if early && s.Server.Autopilot && !s.sawUsed || len(s.logged) >= maxLoggedWaits {
 			return
 		}
@@ -146,17 +146,17 @@ func (s *starter) report(plan startup.Plan) {
 }
 
 func (s *starter) execute(
-	ctx context.Context, plan startup.Plan, seen observation,
-) (member server.Config, err error) {
+	ctx context.Context, plan lifecycle.Plan, seen observation,
+) (member member.Config, err error) {
 	// A member with data may still be useful: it can force a new cluster or serve stale reads.
-	isNew := plan.Action == startup.Bootstrap || plan.Action == startup.Join
+	isNew := plan.Action == lifecycle.Bootstrap || plan.Action == lifecycle.Join
 	// The member list can show the replacement of a lost member before autopilot's grant arrives.
-	replacesLost := seen.Replacement.Claimed && seen.Cluster.Slot == startup.Unused
+	replacesLost := seen.Replacement.Claimed && seen.Cluster.Slot == lifecycle.Unused
 	if isNew && !replacesLost && s.RootPasswordErr != nil {
 		return member, s.RootPasswordErr
 	}
 	// An initial member that starts late only joins the cluster that the others have bootstrapped.
-	if plan.Action == startup.Bootstrap && !seen.Cluster.Quorum && s.Entry.BootstrapErr != nil {
+	if plan.Action == lifecycle.Bootstrap && !seen.Cluster.Quorum && s.Entry.BootstrapErr != nil {
 		return member, s.Entry.BootstrapErr
 	}
 	if isNew && s.HasPeers && s.HTTP.Embedded && len(s.PeerListeners) == 0 {
@@ -164,22 +164,22 @@ func (s *starter) execute(
 			"this one: set Config.PeerListeners")
 	}
 	switch plan.Action {
-	case startup.Resume:
+	case lifecycle.Resume:
 		return s.Server, nil
-	case startup.Bootstrap:
+	case lifecycle.Bootstrap:
 		return s.bootstrapMember(ctx, seen)
-	case startup.Join:
+	case lifecycle.Join:
 		return s.join(ctx, seen.cluster)
-	case startup.Replace:
+	case lifecycle.Replace:
 		return s.replace(ctx, plan, seen)
-	case startup.Refuse:
+	case lifecycle.Refuse:
 		return member, plan.Err
 	}
 	return member, errObserveAgain
 }
 
 // bootstrapMember configures an initial member. If the others run etcd, it follows them.
-func (s *starter) bootstrapMember(ctx context.Context, seen observation) (server.Config, error) {
+func (s *starter) bootstrapMember(ctx context.Context, seen observation) (member.Config, error) {
 	if seen.cluster == nil || s.expect != nil {
 		return s.Server, nil
 	}
@@ -196,7 +196,7 @@ func (s *starter) bootstrapMember(ctx context.Context, seen observation) (server
 
 // join obtains a membership. With --join or --discover, transient failures are retried for up to
 // joinTimeout.
-func (s *starter) join(ctx context.Context, cluster *bootstrap.Cluster) (server.Config, error) {
+func (s *starter) join(ctx context.Context, cluster *bootstrap.Cluster) (member.Config, error) {
 	member, err := s.claimMembership(ctx, cluster)
 	switch {
 	case err == nil || !isRetryable(err) || !s.addsItself():
@@ -206,8 +206,8 @@ func (s *starter) join(ctx context.Context, cluster *bootstrap.Cluster) (server.
 	case time.Since(s.joiningSince) > joinTimeout:
 		return member, fmt.Errorf("failed to join the cluster within %v: %w", joinTimeout, err)
 	}
-	s.report(startup.Plan{
-		Action: startup.Wait, Routine: true,
+	s.report(lifecycle.Plan{
+		Action: lifecycle.Wait, Routine: true,
 		Reason: "failed to join the cluster; retrying: " + err.Error(),
 	})
 	return member, errObserveAgain
@@ -215,17 +215,17 @@ func (s *starter) join(ctx context.Context, cluster *bootstrap.Cluster) (server.
 
 // replace obtains a new membership, and only then discards the old files.
 func (s *starter) replace(
-	ctx context.Context, plan startup.Plan, seen observation,
-) (member server.Config, err error) {
+	ctx context.Context, plan lifecycle.Plan, seen observation,
+) (member member.Config, err error) {
 	old := oldFiles{s.Server, s.identity.Cluster, "removed-" + s.identity.Member.String(), s.etcd}
-	if s.disk.State == startup.LeftBehind { // never deleted automatically
+	if s.disk.State == lifecycle.LeftBehind { // never deleted automatically
 		old.keptName = "conflict-" + s.identity.Member.String()
 	}
 	if poll := seen.grant; poll.Grant != nil {
 		old.keptName = autopilot.KeptName(poll.Grant.ID, poll.Lineage)
 		if strings.ContainsAny(old.keptName, `/\.`) || poll.Grant.ID == 0 {
 			return member, fmt.Errorf("%w: the cluster sent the invalid member ID and lineage %q",
-				startup.ErrNotRepaired, old.keptName)
+				lifecycle.ErrNotRepaired, old.keptName)
 		}
 		id := uint64(poll.Grant.ID)
 		member = s.asJoiner(&bootstrap.Cluster{ID: poll.Cluster, Members: poll.Grant.Members}, id,
@@ -239,12 +239,12 @@ func (s *starter) replace(
 		return member, err
 	}
 	// Started also covers an identity that has appeared, but is unreadable.
-	if s.hasOtherData() || s.disk.State == startup.Empty && datadir.Started(old.FS, old.DataDir) {
+	if s.hasOtherData() || s.disk.State == lifecycle.Empty && datadir.Started(old.FS, old.DataDir) {
 		return member, fmt.Errorf("%w: other data has appeared in %s since it started: restart it",
-			startup.ErrNotRepaired, old.DataDir)
+			lifecycle.ErrNotRepaired, old.DataDir)
 	}
 	if err := plan.Discard(old); err != nil {
-		return member, fmt.Errorf("%w: %w", startup.ErrNotRepaired, openError(old.DataDir, err))
+		return member, fmt.Errorf("%w: %w", lifecycle.ErrNotRepaired, openError(old.DataDir, err))
 	}
 	return member, nil
 }
@@ -260,9 +260,9 @@ func (s *starter) hasOtherData() bool {
 	return now.Complete && now != s.identity && !s.etcd
 }
 
-// oldFiles implements startup.Directory.
+// oldFiles implements lifecycle.Directory.
 type oldFiles struct {
-	server.Config
+	member.Config
 	cluster  uint64
 	keptName string
 	etcd     bool

@@ -8,9 +8,8 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/cluster/statefulset"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/startup"
+	"github.com/kvorum/kvorum/internal/lifecycle"
+	"github.com/kvorum/kvorum/internal/member"
 )
 
 const (
@@ -29,7 +28,7 @@ const (
 
 // scaledDown returns a function that queries the StatefulSet and yields a predicate for the members
 // whose pods were removed by a scale-down.
-func scaledDown(set *statefulset.Set) func(context.Context) (func(string) bool, error) {
+func scaledDown(set *lifecycle.StatefulSet) func(context.Context) (func(string) bool, error) {
 	return func(ctx context.Context) (func(string) bool, error) {
 		pods, err := set.Pods(ctx)
 		return pods.Gone, err
@@ -38,8 +37,8 @@ func scaledDown(set *statefulset.Set) func(context.Context) (func(string) bool, 
 
 // podCache limits a starting pod's requests to Kubernetes.
 type podCache struct {
-	statefulset.Pods
-	retained bool  // see statefulset.Set.HasRetainedVolume
+	lifecycle.Pods
+	retained bool  // see lifecycle.StatefulSet.HasRetainedVolume
 	err      error // of the last request
 	expires  time.Time
 	// reached is set once a response has shown that the pod has access to Kubernetes.
@@ -48,12 +47,12 @@ type podCache struct {
 
 // observePods returns the StatefulSet's last known range of pods. A pod also starts without it,
 // because Kubernetes may depend on this cluster.
-func (s *starter) observePods(ctx context.Context) statefulset.Pods {
+func (s *starter) observePods(ctx context.Context) lifecycle.Pods {
 	if time.Now().Before(s.pods.expires) {
 		return s.pods.Pods
 	}
 	pods, err := s.Set.Pods(ctx)
-	s.pods.reached = s.pods.reached || err == nil || errors.Is(err, statefulset.ErrUnavailable)
+	s.pods.reached = s.pods.reached || err == nil || errors.Is(err, lifecycle.ErrSetUnavailable)
 	retained := false
 	if err == nil && s.Entry.Expect == 1 {
 		retained, err = s.Set.HasRetainedVolume(ctx, pods)
@@ -71,7 +70,7 @@ func (s *starter) observePods(ctx context.Context) statefulset.Pods {
 // observeOtherPods adds what the waiting pods show about an earlier cluster. DNS lists only those
 // that are running, and --bootstrap-expect may date from when the StatefulSet was smaller.
 func (s *starter) observeOtherPods(
-	ctx context.Context, f *startup.Founding, waiting []bootstrap.ProbeResult,
+	ctx context.Context, f *lifecycle.Founding, waiting []bootstrap.ProbeResult,
 ) {
 	names := map[string]bool{s.Server.Name: true}
 	for _, r := range waiting {
@@ -124,7 +123,7 @@ func (n *Node) leave() bool {
 		return false
 	}
 	n.servers.close(0)
-	if n.err = n.stopReason(); !errors.Is(n.err, server.ErrRemoved) {
+	if n.err = n.stopReason(); !errors.Is(n.err, member.ErrRemoved) {
 		n.closeErr = fmt.Errorf("after leaving the cluster: %w", n.err)
 	}
 	_ = n.member.Close() // returns ErrRemoved, as expected

@@ -9,20 +9,19 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/cluster/statefulset"
-	"github.com/kvorum/kvorum/internal/startup"
+	"github.com/kvorum/kvorum/internal/lifecycle"
 )
 
 func TestOnlyAPodWithoutAccessSkipsKubernetes(t *testing.T) {
 	for _, reached := range []bool{false, true} {
 		s := starter{
-			joiner: joiner{&Config{Set: new(statefulset.Set), Entry: Entry{Expect: 1}}},
+			joiner: joiner{&Config{Set: new(lifecycle.StatefulSet), Entry: Entry{Expect: 1}}},
 			began:  time.Now().Add(-2 * kubernetesTimeout),
 			pods: podCache{
 				err: errors.New("timeout"), reached: reached, expires: time.Now().Add(time.Hour),
 			},
 		}
-		var f startup.Founding
+		var f lifecycle.Founding
 		if s.observeOtherPods(t.Context(), &f, nil); (f.Evidence != "") != reached {
 			t.Errorf("reached %t: evidence %q", reached, f.Evidence)
 		}
@@ -34,7 +33,7 @@ func TestFirstKubernetesResponseDecidesWhetherAPodBootstraps(t *testing.T) {
 		err     error
 		founder bool
 	}
-	failed, joins, founds := round{err: statefulset.ErrUnavailable}, round{}, round{founder: true}
+	failed, joins, founds := round{err: lifecycle.ErrSetUnavailable}, round{}, round{founder: true}
 	for _, c := range []struct {
 		rounds []round
 		want   bool
@@ -68,14 +67,14 @@ func (noPeers) Lookup(context.Context) ([]bootstrap.Address, error) { return nil
 func TestInitialMemberOfADeletedStatefulSet(t *testing.T) {
 	t.Setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
 	t.Setenv("KUBERNETES_SERVICE_PORT", "0")
-	set, err := statefulset.New("a", "a-5")
+	set, err := lifecycle.NewStatefulSet("a", "a-5")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, founder := range []bool{false, true} {
 		s := newStarter(vfs.NewMem())
 		s.Set, s.Entry = set, Entry{Expect: 3, Source: noPeers{}}
-		s.disk.State, s.pods.expires = startup.Empty, time.Now().Add(time.Hour)
+		s.disk.State, s.pods.expires = lifecycle.Empty, time.Now().Add(time.Hour)
 		if err := s.serveCandidate(founder); err != nil {
 			t.Fatal(err)
 		}

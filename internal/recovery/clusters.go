@@ -11,10 +11,10 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/logical"
-	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/feature/logical"
+	"github.com/kvorum/kvorum/internal/feature/migration"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/recovery/snapshotfile"
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
@@ -28,7 +28,7 @@ import (
 type Clusters struct {
 	Job *restore.Job
 	// Member is the configuration of the root's member on this machine.
-	Member server.Config
+	Member member.Config
 	// All is set if the logical clusters are to be restored.
 	All bool
 	// DryRun reads the backup of each one, so that the plan has all warnings.
@@ -120,7 +120,7 @@ func (c Clusters) FromSnapshots(ctx context.Context, l *restore.Loaded, dir stri
 		}
 		added[e.ID] = e.Record()
 		tenant := e.TenantIn(known)
-		job := &restore.Job{Source: &etcdmigrate.SnapshotFile{
+		job := &restore.Job{Source: &migration.SnapshotFile{
 			FS: vfs.Default, Path: snapshotfile.ClusterFile(dir, e),
 		}}
 		if f := c.Job.Fencing; f != nil && f.Archive != nil {

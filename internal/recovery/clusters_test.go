@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -18,7 +18,7 @@ func TestRestoreKeepsLaterDrains(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c := Clusters{Member: server.Config{DataDir: t.TempDir()}}
+	c := Clusters{Member: member.Config{DataDir: t.TempDir()}}
 	for _, fromArchive := range []bool{true, false} {
 		opts := store.Options{FS: vfs.NewMem(), Dir: "state"}
 		must(store.Create(opts, group.Position{}, nil))

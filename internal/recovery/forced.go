@@ -8,13 +8,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/feature/logical"
+	"github.com/kvorum/kvorum/internal/feature/migration"
+	"github.com/kvorum/kvorum/internal/feature/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/logical"
-	"github.com/kvorum/kvorum/internal/migration/etcddir"
-	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/recovery/inspect"
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -22,19 +22,19 @@ import (
 )
 
 // OptionsOf returns the options that follow from a member's configuration.
-func OptionsOf(member *node.Config) (o Options, err error) {
-	cfg := &member.Server
+func OptionsOf(n *node.Config) (o Options, err error) {
+	cfg := &n.Server
 	o = Options{
 		Name: cfg.Name, DataDir: cfg.DataDir, Members: cfg.InitialCluster, Witness: cfg.Witness,
-		FindCluster: member.FindCluster, LogDir: cfg.LogDir, configured: true,
+		FindCluster: n.FindCluster, LogDir: cfg.LogDir, configured: true,
 	}
-	if initial, err := server.RestoreTarget(*cfg); err == nil {
+	if initial, err := member.RestoreTarget(*cfg); err == nil {
 		o.Founders = initial.Members
 	}
 	if cfg.Archive != nil {
 		o.Archive = cfg.Archive.Store
 	}
-	o.Peers, err = member.PeerClient()
+	o.Peers, err = n.PeerClient()
 	return o, err
 }
 
@@ -42,7 +42,7 @@ func OptionsOf(member *node.Config) (o Options, err error) {
 // member would not carry it out. It changes no data.
 func PlanForced(ctx context.Context, member *node.Config) (*restore.Plan, error) {
 	path := member.Server.DataDir
-	if etcdmigrate.HasEtcdData(vfs.Default, path) {
+	if migration.HasEtcdData(vfs.Default, path) {
 		return planForcedEtcd(member)
 	}
 	dir, err := inspect.OpenStopped(path)

@@ -15,12 +15,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/feature/autopilot"
+	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/internal/recovery/inspect"
-	"github.com/kvorum/kvorum/internal/server/autopilot"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
@@ -344,7 +344,7 @@ func (s *Survey) readDirectory(source *Source, path string) error {
 	}
 	dir, err := inspect.Open(path)
 	lostIdentity := err
-	if err != nil && !etcdmigrate.HasEtcdData(vfs.Default, path) {
+	if err != nil && !migration.HasEtcdData(vfs.Default, path) {
 		if id, failed := datadir.SalvageIdentity(vfs.Default, path,
 			source.salvage.LogDir); failed == nil {
 			dir, err = inspect.OpenAs(path, id)
@@ -358,7 +358,7 @@ func (s *Survey) readDirectory(source *Source, path string) error {
 	case errors.Is(err, datadir.ErrDamaged):
 		source.fail(Unusable, err)
 		return nil
-	case errors.Is(err, datadir.ErrForeign) && etcdmigrate.HasEtcdData(vfs.Default, path):
+	case errors.Is(err, datadir.ErrForeign) && migration.HasEtcdData(vfs.Default, path):
 		return usage.Errorf("%s holds etcd's data: %s", path, forceNewAdvice)
 	case diskerr.IsTemporary(err):
 		return err

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/logical"
+	"github.com/kvorum/kvorum/internal/feature/logical"
 )
 
 func TestMachineNamedArchiveIsSurveyed(t *testing.T) {

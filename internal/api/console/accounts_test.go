@@ -7,7 +7,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 
-	"github.com/kvorum/kvorum/internal/server/access"
+	"github.com/kvorum/kvorum/internal/member/access"
 )
 
 func (m *fakeMember) KnownAccounts(context.Context) (access.KnownAccounts, error) {

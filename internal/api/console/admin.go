@@ -11,7 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server/members"
+	"github.com/kvorum/kvorum/internal/member/members"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/server/access"
+	"github.com/kvorum/kvorum/internal/member/access"
 )
 
 // maxPasswordBytes is the longest password that bcrypt accepts.

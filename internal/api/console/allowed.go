@@ -1,6 +1,6 @@
 package console
 
-import "github.com/kvorum/kvorum/internal/server/access"
+import "github.com/kvorum/kvorum/internal/member/access"
 
 const allowedPath = dataPath + "allowed"
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/server/access"
+	"github.com/kvorum/kvorum/internal/member/access"
 )
 
 // fakeBrowser has the keys k0000, k0001 and so on. Each value contains the key's number.

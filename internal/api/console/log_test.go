@@ -11,7 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server/leases"
+	"github.com/kvorum/kvorum/internal/member/leases"
 	"github.com/kvorum/kvorum/replica/group"
 )
 

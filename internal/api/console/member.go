@@ -8,18 +8,18 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/client/keyspb"
+	"github.com/kvorum/kvorum/internal/feature/shares"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/access"
-	"github.com/kvorum/kvorum/internal/server/leases"
-	"github.com/kvorum/kvorum/internal/server/maintenance"
-	"github.com/kvorum/kvorum/internal/server/monitor"
-	"github.com/kvorum/kvorum/internal/server/peerrpc"
-	"github.com/kvorum/kvorum/internal/server/shares"
-	"github.com/kvorum/kvorum/internal/server/traffic"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/access"
+	"github.com/kvorum/kvorum/internal/member/leases"
+	"github.com/kvorum/kvorum/internal/member/maintenance"
+	"github.com/kvorum/kvorum/internal/member/monitor"
+	"github.com/kvorum/kvorum/internal/member/peerrpc"
+	"github.com/kvorum/kvorum/internal/member/traffic"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -39,7 +39,7 @@ type Member struct {
 }
 
 // MemberOf returns the services of s.
-func MemberOf(s *server.Server) *Member {
+func MemberOf(s *member.Server) *Member {
 	return &Member{
 		Local: s.Local, Auth: s.Auth, Accounts: s.Accounts, Keys: s.Keys, Watches: s.Watches,
 		Leases: s.Leases, Cluster: s.Cluster, Maintenance: s.Maintenance, Snapshots: s.Snapshots,

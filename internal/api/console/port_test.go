@@ -12,24 +12,24 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/access"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/access"
 	"github.com/kvorum/kvorum/replica"
 )
 
 // port is the client port of a real single-member cluster, without a network.
 type port struct {
 	t       *testing.T
-	member  *server.Server
+	member  *member.Server
 	handler http.Handler
 }
 
 func newPort(t *testing.T, cfg Config) *port {
 	t.Helper()
-	s, err := server.Open(server.Config{
+	s, err := member.Open(member.Config{
 		Name: "one", DataDir: "data", FS: vfs.NewMem(),
 		Limits: replica.Limits{SegmentBytes: 64 << 10},
-		Tuning: server.Tuning{
+		Tuning: member.Tuning{
 			TickInterval:   5 * time.Millisecond,
 			Authentication: access.Authentication{BcryptCost: 4},
 		},

@@ -11,8 +11,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/rest"
 	"github.com/kvorum/kvorum/internal/kv/lease"
-	"github.com/kvorum/kvorum/internal/server/local"
-	"github.com/kvorum/kvorum/internal/server/request"
+	"github.com/kvorum/kvorum/internal/member/local"
+	"github.com/kvorum/kvorum/internal/member/request"
 	"github.com/kvorum/kvorum/replica"
 )
 

@@ -1,6 +1,6 @@
 package console
 
-import "github.com/kvorum/kvorum/internal/server/shares"
+import "github.com/kvorum/kvorum/internal/feature/shares"
 
 const resourcesPath = dataPath + "resources"
 

@@ -8,8 +8,8 @@ import (
 	"reflect"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/server/admission"
-	"github.com/kvorum/kvorum/internal/server/monitor"
+	"github.com/kvorum/kvorum/internal/member/admission"
+	"github.com/kvorum/kvorum/internal/member/monitor"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/server/access"
+	"github.com/kvorum/kvorum/internal/member/access"
 )
 
 // authServer implements the etcdserverpb.Auth service.

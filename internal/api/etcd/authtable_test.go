@@ -31,8 +31,8 @@ import (
 	"github.com/kvorum/kvorum/internal/api/etcd/v3lockpb"
 	"github.com/kvorum/kvorum/internal/api/grpcserver"
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/access"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/access"
 	"github.com/kvorum/kvorum/internal/util/protoreg"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -62,7 +62,7 @@ type authRow struct {
 	method, form string
 	req          proto.Message
 	who          string
-	after        func(t *testing.T, s *server.Server) // undoes the effect of root's request
+	after        func(t *testing.T, s *member.Server) // undoes the effect of root's request
 }
 
 // Test leases: foreignLease has a key that only root may write, ownLease a key that user may write,
@@ -117,7 +117,7 @@ func authRows() []authRow {
 		{kv + "Put", "lease", &pb.PutRequest{Key: a, Lease: ownLease}, onlyUser, nil},
 		{
 			kv + "Put", "lease of others' keys", &pb.PutRequest{Key: a, Lease: foreignLease},
-			onlyRoot, func(t *testing.T, s *server.Server) {
+			onlyRoot, func(t *testing.T, s *member.Server) {
 				// Detach the key from the lease again.
 				if _, err := s.Keys.Put(auth.Internal(t.Context()),
 					&pb.PutRequest{Key: a}); err != nil {
@@ -267,7 +267,7 @@ func authRows() []authRow {
 		{
 			authS + "UserChangePassword", "plain",
 			&pb.AuthUserChangePasswordRequest{Name: "wrong", Password: "wrong"}, onlyRoot,
-			func(*testing.T, *server.Server) {},
+			func(*testing.T, *member.Server) {},
 		},
 		{
 			authS + "UserGrantRole", "plain",
@@ -293,7 +293,7 @@ func authRows() []authRow {
 		},
 		{
 			authS + "AuthDisable", "plain", &pb.AuthDisableRequest{}, onlyRoot,
-			func(t *testing.T, s *server.Server) {
+			func(t *testing.T, s *member.Server) {
 				if _, err := s.Accounts.AuthEnable(t.Context(),
 					&pb.AuthEnableRequest{}); err != nil {
 					t.Fatal(err)
@@ -354,13 +354,13 @@ func authRows() []authRow {
 // openAuthMember starts a member with authentication enabled and with the test's users, keys and
 // leases. It returns a connection and the users' tokens.
 func openAuthMember(t *testing.T) (
-	*server.Server, *grpc.ClientConn, *grpcserver.Server, map[string]string,
+	*member.Server, *grpc.ClientConn, *grpcserver.Server, map[string]string,
 ) {
 	t.Helper()
-	s, err := server.Open(server.Config{
+	s, err := member.Open(member.Config{
 		DataDir: "data", FS: vfs.NewMem(),
 		Limits: replica.Limits{SegmentBytes: 64 << 10},
-		Tuning: server.Tuning{
+		Tuning: member.Tuning{
 			TickInterval:   5 * time.Millisecond,
 			Authentication: access.Authentication{BcryptCost: 4},
 		},

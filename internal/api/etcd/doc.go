@@ -1,4 +1,4 @@
-// Package etcd implements the etcd v3 gRPC API on top of a server.Server, with etcd's error codes
+// Package etcd implements the etcd v3 gRPC API on top of a member.Server, with etcd's error codes
 // and messages.
 //
 // The services register with a grpc.ServiceRegistrar and do not depend on the transport, which

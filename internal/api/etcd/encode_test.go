@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/api/grpcserver"
-	"github.com/kvorum/kvorum/internal/server/local"
+	"github.com/kvorum/kvorum/internal/member/local"
 )
 
 // TestFastEncodersMatchProtobuf compares the handwritten encoders with the protobuf library.

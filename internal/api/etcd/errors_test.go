@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server/local"
+	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/replica"
 )
 

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/api/grpcserver"
-	"github.com/kvorum/kvorum/internal/server/request"
+	"github.com/kvorum/kvorum/internal/member/request"
 )
 
 // Observer is notified of inline calls: calls that the transport starts without a goroutine. They

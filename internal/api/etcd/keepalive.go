@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/server/request"
+	"github.com/kvorum/kvorum/internal/member/request"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/grpcserver"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/server/request"
+	"github.com/kvorum/kvorum/internal/member/request"
 )
 
 // rangePartBytes is how much of a large range's response is encoded before it is written.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server/request"
+	"github.com/kvorum/kvorum/internal/member/request"
 )
 
 // fakeLeases is a member with one lease, which has ID 7 and a TTL of 5 seconds.

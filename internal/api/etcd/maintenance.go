@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvorum/kvorum/internal/api/grpcserver"
-	"github.com/kvorum/kvorum/internal/server/admission"
+	"github.com/kvorum/kvorum/internal/member/admission"
 )
 
 // maintenanceServer implements the etcdserverpb.Maintenance service.

@@ -12,8 +12,8 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/request"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/request"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -33,7 +33,7 @@ type Member struct {
 }
 
 // MemberOf returns the services of s.
-func MemberOf(s *server.Server) *Member {
+func MemberOf(s *member.Server) *Member {
 	return &Member{
 		Local: s.Local, Auth: s.Auth, Requests: s.Requests, Accounts: s.Accounts, Keys: s.Keys,
 		Watches: s.Watches, Leases: s.Leases, Cluster: s.Cluster, Maintenance: s.Maintenance,

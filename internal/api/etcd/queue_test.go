@@ -20,7 +20,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/lockqueue"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/watch"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -30,14 +30,14 @@ type queueFixture struct {
 	pb.LeaseClient
 	v3lockpb.LockClient
 	v3electionpb.ElectionClient
-	member *server.Server
+	member *member.Server
 }
 
 func openQueueFixture(t *testing.T) *queueFixture {
 	t.Helper()
-	m, err := server.Open(server.Config{
+	m, err := member.Open(member.Config{
 		FS: vfs.NewMem(), DataDir: "data",
-		Tuning: server.Tuning{TickInterval: 10 * time.Millisecond},
+		Tuning: member.Tuning{TickInterval: 10 * time.Millisecond},
 		Limits: replica.Limits{SegmentBytes: 64 << 10},
 	})
 	if err != nil {

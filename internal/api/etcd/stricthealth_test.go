@@ -11,8 +11,8 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/server/health"
-	"github.com/kvorum/kvorum/internal/server/request"
+	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/member/request"
 )
 
 // neverInline fails the test for an inline request, which would bypass the interceptors.

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/stats"
 
 	"github.com/kvorum/kvorum/internal/api/grpcserver"
-	"github.com/kvorum/kvorum/internal/server/admission"
+	"github.com/kvorum/kvorum/internal/member/admission"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 

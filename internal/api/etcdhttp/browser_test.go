@@ -18,7 +18,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/console"
 	"github.com/kvorum/kvorum/internal/api/rest"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -93,13 +93,13 @@ func authenticatedPort(t *testing.T) http.Handler {
 			t.Fatal(err)
 		}
 	}
-	cfg := server.Config{
+	cfg := member.Config{
 		DataDir: "data", FS: vfs.NewMem(),
-		Tuning: server.Tuning{TickInterval: 5 * time.Millisecond},
+		Tuning: member.Tuning{TickInterval: 5 * time.Millisecond},
 		Limits: replica.Limits{SegmentBytes: 64 << 10},
 	}
 	cfg.BcryptCost = 4
-	s, err := server.Open(cfg)
+	s, err := member.Open(cfg)
 	check(nil, err)
 	t.Cleanup(func() { _ = s.Close() })
 	<-s.Ready()

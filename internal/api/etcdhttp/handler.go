@@ -16,7 +16,7 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/server/local"
+	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -89,7 +89,7 @@ type Config struct {
 	Checks Checks
 	// Console, if not nil, serves /console/.
 	Console http.Handler
-	// Migration, if not nil, returns the state for /migration; see migrator.Migrator.Status.
+	// Migration, if not nil, returns the state for /migration; see migration.Migrator.Status.
 	Migration func() (memberspb.Migration, bool)
 	// Pprof, if not nil, serves /debug/pprof/.
 	Pprof http.Handler

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/kvorum/kvorum/internal/server/admission"
+	"github.com/kvorum/kvorum/internal/member/admission"
 )
 
 // New returns the handler for /kv/ on the client port. It responds to all other paths with 404.

@@ -8,7 +8,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/member"
 )
 
 // Member holds the services of a running member that the REST API uses.
@@ -21,7 +21,7 @@ type Member struct {
 }
 
 // MemberOf returns the services of s.
-func MemberOf(s *server.Server) *Member {
+func MemberOf(s *member.Server) *Member {
 	return &Member{
 		Local: s.Local, Auth: s.Auth, Keys: s.Keys, Watches: s.Watches, Cluster: s.Cluster,
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
-	"github.com/kvorum/kvorum/internal/server/admission"
+	"github.com/kvorum/kvorum/internal/member/admission"
 )
 
 // Watch limits.

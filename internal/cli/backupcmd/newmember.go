@@ -3,8 +3,8 @@ package backupcmd
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/node/config"
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -17,7 +17,7 @@ var newMemberFlags = []string{
 
 // addNewMemberFlags adds newMemberFlags to cmd. The returned function reads them and the
 // environment as kvorum serve does.
-func addNewMemberFlags(cmd *cobra.Command) func() (*config.Config, server.Config, error) {
+func addNewMemberFlags(cmd *cobra.Command) func() (*config.Config, member.Config, error) {
 	for _, f := range config.Flags() {
 		for _, name := range newMemberFlags {
 			if f.Name == name {
@@ -25,7 +25,7 @@ func addNewMemberFlags(cmd *cobra.Command) func() (*config.Config, server.Config
 			}
 		}
 	}
-	return func() (*config.Config, server.Config, error) {
+	return func() (*config.Config, member.Config, error) {
 		var args []string
 		for _, name := range newMemberFlags {
 			if f := cmd.Flags().Lookup(name); f.Changed {
@@ -34,15 +34,15 @@ func addNewMemberFlags(cmd *cobra.Command) func() (*config.Config, server.Config
 		}
 		flags, err := config.LoadFlags(config.Serve, args)
 		if err != nil {
-			return nil, server.Config{}, &usage.Error{Err: err}
+			return nil, member.Config{}, &usage.Error{Err: err}
 		}
-		member, err := config.CommandConfig(flags)
+		configured, err := config.CommandConfig(flags)
 		if err != nil {
-			return nil, server.Config{}, err
+			return nil, member.Config{}, err
 		}
 		if !cmd.Flags().Changed("wal-dir") { // the environment may be that of a running member
-			member.Server.LogDir = ""
+			configured.Server.LogDir = ""
 		}
-		return flags, member.Server, nil
+		return flags, configured.Server, nil
 	}
 }

@@ -12,10 +12,10 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/recovery/snapshotfile"
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -26,7 +26,7 @@ import (
 
 type restoreCommand struct {
 	RestoreRun
-	member func() (*config.Config, server.Config, error)
+	member func() (*config.Config, member.Config, error)
 	open   func(string) (archive.Store, error)
 
 	from, at         string
@@ -152,7 +152,7 @@ func (c *restoreCommand) run(cmd *cobra.Command, _ []string) error {
 
 func (c *restoreCommand) restore(source *restore.Archive) (err error) {
 	ctx, job := c.Cmd.Context(), c.Job
-	if source.Target, err = server.RestoreTarget(c.Cfg); err != nil {
+	if source.Target, err = member.RestoreTarget(c.Cfg); err != nil {
 		return err
 	}
 	if err := c.Clusters(c.all).CheckTarget(); err != nil {
@@ -213,7 +213,7 @@ func (c *restoreCommand) review(l *restore.Loaded, source *restore.Archive) erro
 }
 
 // restoreSummary describes the result of a restore and the next steps.
-func restoreSummary(cfg server.Config, result restoreResult, p archive.Point) string {
+func restoreSummary(cfg member.Config, result restoreResult, p archive.Point) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "restored %s into %s as of %s: revision %d",
 		textutil.Pluralize(result.Keys, "key"), cfg.DataDir, cmdutil.FormatTime(result.Time),

@@ -13,10 +13,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/recovery"
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -37,7 +37,7 @@ type RestoreRun struct {
 	AcceptedRisks
 
 	Cmd *cobra.Command
-	Cfg server.Config
+	Cfg member.Config
 	Job *restore.Job
 	Bar *terminal.Progress
 	// flags are those from which Cfg was derived.
@@ -74,7 +74,7 @@ func (r *RestoreRun) AddFlags(cmd *cobra.Command) {
 
 // Begin prepares a job for a member, and limits the memory of the process until end is called.
 func (r *RestoreRun) Begin(
-	cmd *cobra.Command, flags *config.Config, cfg server.Config,
+	cmd *cobra.Command, flags *config.Config, cfg member.Config,
 ) (end func()) {
 	r.Cmd, r.Cfg, r.Bar = cmd, cfg, terminal.NewProgress(cmd.ErrOrStderr())
 	r.flags, r.Job = flags, &restore.Job{Plan: restore.NewPlan(), ReviveAccess: r.ReviveAccess}

@@ -13,10 +13,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/kvorum/kvorum/internal/cli/suggest"
-	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/feature/migration"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/recovery/snapshotfile"
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/textutil"
@@ -154,7 +154,7 @@ func importSnapshot(
 	if err := snapshotfile.CheckInput(path); err != nil {
 		return err
 	}
-	file := &etcdmigrate.SnapshotFile{
+	file := &migration.SnapshotFile{
 		FS: vfs.Default, Path: path, SkipHash: skipHash, Show: run.Bar.Show,
 	}
 	isSet := snapshotfile.IsSet(path)
@@ -172,7 +172,7 @@ func importSnapshot(
 	if errors.Is(err, etcdsnap.ErrNotSnapshot) {
 		return err
 	}
-	target, err := server.RestoreTarget(run.Cfg)
+	target, err := member.RestoreTarget(run.Cfg)
 	if err = cmp.Or(err, run.Clusters(isSet).CheckTarget()); err != nil {
 		return err
 	}

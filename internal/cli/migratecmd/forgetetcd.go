@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/suggest"
-	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -27,7 +27,7 @@ files may contain data that Kvorum does not have, such as v2 keys or writes afte
 		Example: `  kvorum forget-etcd /var/lib/etcd`,
 		Args:    suggest.Exact("DIRECTORY"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			size, err := etcdmigrate.Forget(vfs.Default, args[0], force)
+			size, err := migration.Forget(vfs.Default, args[0], force)
 			if err != nil {
 				return err
 			}

@@ -8,9 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
-	"github.com/kvorum/kvorum/internal/migration/preflight"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
@@ -40,9 +39,9 @@ Kvorum's data is renamed, not deleted.`,
 			if err != nil {
 				return usage.Errorf("--peer-cert-file and --peer-key-file: %w", err)
 			}
-			kept, err := etcdmigrate.Rollback(vfs.Default, args[0],
+			kept, err := migration.Rollback(vfs.Default, args[0],
 				func(self datadir.Identity, members []store.Member) error {
-					return preflight.CheckRollback(cmd.Context(), peerTLS, self, members)
+					return migration.CheckRollback(cmd.Context(), peerTLS, self, members)
 				})
 			if err != nil {
 				return err

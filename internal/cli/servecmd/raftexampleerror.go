@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/node"
-	"github.com/kvorum/kvorum/internal/server"
 )
 
 // raftexampleFlags maps a member's flags to the raftexample flags from which they are built.
@@ -48,10 +48,10 @@ func (c *raftexampleCommand) translate(err error) error {
 		text = fmt.Sprintf("the cluster is running and has no member at the URL of --id %d: "+
 			"correct --cluster, or POST the URL to /%[1]d on a running member and start with "+
 			"--join; %s", c.id, raftexampleStartOver)
-	case errors.Is(err, server.ErrRemoved):
+	case errors.Is(err, member.ErrRemoved):
 		text = fmt.Sprintf("member %d was removed from the cluster, and its ID cannot be "+
 			"reused: %s", c.id, rejoin)
-	case errors.Is(err, node.ErrBootstrapped), errors.Is(err, server.ErrWiped),
+	case errors.Is(err, node.ErrBootstrapped), errors.Is(err, member.ErrWiped),
 		errors.Is(err, bootstrap.ErrConflict):
 		text = fmt.Sprintf("member %d has already been bootstrapped, but raftexample-%[1]d does "+
 			"not hold its data: start in the original working directory, or DELETE /%[1]d on a "+

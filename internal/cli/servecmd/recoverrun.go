@@ -10,11 +10,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/recovery"
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -241,7 +241,7 @@ func (c *recoverCommand) restoreEmpty(survey *recovery.Survey) error {
 	}
 	cfg := c.Cfg
 	cfg.InitialClusterToken = rand.Text() // former members must not recognize the cluster
-	target, err := server.RestoreTarget(cfg)
+	target, err := member.RestoreTarget(cfg)
 	if err != nil {
 		return err
 	}

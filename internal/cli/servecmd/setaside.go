@@ -15,7 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/suggest"
-	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
+	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/recovery"
 	"github.com/kvorum/kvorum/internal/recovery/inspect"
@@ -238,7 +238,7 @@ func checkClustersStopped(dataDir string) error {
 // checkRoot rejects the directories of other programs, and sets c.logDir to the separate Raft log
 // that is moved with the directory. It adds a warning to p if such a log is not moved.
 func (c *setAsideCommand) checkRoot(p *restore.Plan) error {
-	if etcdmigrate.HasEtcdData(vfs.Default, c.dataDir) {
+	if migration.HasEtcdData(vfs.Default, c.dataDir) {
 		return usage.Errorf("%s holds etcd's data: move its subdirectory member away instead",
 			c.dataDir)
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/cluster/statefulset"
+	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
@@ -99,7 +99,7 @@ func (s *builder) addStatefulSet() error {
 		return usage.Errorf("--statefulset %s requires --discover: set it to dns:SERVICE, where "+
 			"SERVICE is the headless service of the StatefulSet", name)
 	}
-	set, err := statefulset.New(name, s.Server.Name)
+	set, err := lifecycle.NewStatefulSet(name, s.Server.Name)
 	if err != nil {
 		return usage.Errorf("--statefulset %s: %w", name, err)
 	}

@@ -18,9 +18,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/migration/etcddir"
+	"github.com/kvorum/kvorum/internal/feature/migration/etcddir"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/node"
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
 	"github.com/kvorum/kvorum/internal/telemetry/tracing"
 	"github.com/kvorum/kvorum/internal/util/address"
@@ -208,12 +208,12 @@ func (s *builder) within(flag string, least, most int) int {
 // value that is too large is lowered instead of rejected.
 func (s *builder) maxRequestBytes() int {
 	n := s.within("max-request-bytes", 1, math.MaxInt)
-	if n <= server.LargestRequestBytes || s.flags.Dialect() != Etcd {
+	if n <= member.LargestRequestBytes || s.flags.Dialect() != Etcd {
 		return n
 	}
 	s.flags.Warn("--max-request-bytes exceeds what members can replicate; using the maximum",
-		"value", n, "maximum", server.LargestRequestBytes)
-	return server.LargestRequestBytes
+		"value", n, "maximum", member.LargestRequestBytes)
+	return member.LargestRequestBytes
 }
 
 // logDir returns --wal-dir as an absolute path. It returns "", which selects the default location,

@@ -10,13 +10,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/feature/autopilot"
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/lifecycle"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/handshake"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/agent"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/autopilot"
-	"github.com/kvorum/kvorum/internal/server/handshake"
-	"github.com/kvorum/kvorum/internal/startup"
 	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
 	"github.com/kvorum/kvorum/internal/util/retry"
@@ -32,7 +32,7 @@ const removedExitDelay = 2 * time.Minute
 // runMembers runs the member until it stops. With autopilot, a member that stops because of damage
 // is opened again, with that failure among its facts. Each open member is sent on opened.
 func runMembers(ctx context.Context, cfg node.Config, opened chan<- *node.Node) error {
-	var last startup.Failure
+	var last lifecycle.Failure
 	if reason := os.Getenv(damageVariable); reason != "" && cfg.Server.Autopilot {
 		last.Err = fmt.Errorf("%w: %s", autopilot.ErrNeedsRepair, reason)
 		_ = os.Unsetenv(damageVariable)
@@ -47,42 +47,42 @@ func runMembers(ctx context.Context, cfg node.Config, opened chan<- *node.Node) 
 	var probes probeServer
 	defer probes.start(cfg.Server.Logger)()
 	for removed := false; ; {
-		member, err := openMember(ctx, cfg, last)
+		n, err := openMember(ctx, cfg, last)
 		// A member that was stopped while it waited for its cluster or loaded its history has not
 		// failed, and neither has a removed one.
-		if errors.Is(err, context.Canceled) || removed && errors.Is(err, server.ErrRemoved) {
+		if errors.Is(err, context.Canceled) || removed && errors.Is(err, member.ErrRemoved) {
 			return nil
 		}
 		cause := err
 		if err == nil {
-			opened <- member
+			opened <- n
 			if up != nil {
-				up.Follow(member.Local())
+				up.Follow(n.Local())
 			}
-			probes.member.Store(member)
-			err = serveUntilDone(ctx, member, cfg.Server.Logger)
+			probes.member.Store(n)
+			err = serveUntilDone(ctx, n, cfg.Server.Logger)
 			probes.member.Store(nil)
-			cause = member.Err()
+			cause = n.Err()
 		}
-		served := member != nil && chans.IsClosed(member.Ready())
-		if served && cfg.Entry.AutoJoin && errors.Is(cause, server.ErrRemoved) {
+		served := n != nil && chans.IsClosed(n.Ready())
+		if served && cfg.Entry.AutoJoin && errors.Is(cause, member.ErrRemoved) {
 			cfg.Server.Logger.Info("delaying the exit, because a restart would add this member "+
 				"to the cluster again", "delay", removedExitDelay)
 			retry.For(ctx, removedExitDelay)
 		}
 		// A member that is rejected as removed before it is ready may run on an old copy of its
 		// directory. In a StatefulSet, it rejoins after the restart of its container.
-		oldCopy := errors.Is(cause, server.ErrRemoved) && cfg.Set == nil && !served &&
-			!errors.Is(cause, startup.ErrNotRepaired)
-		repairs := cfg.Server.Autopilot && (oldCopy || startup.IsDamage(cause))
+		oldCopy := errors.Is(cause, member.ErrRemoved) && cfg.Set == nil && !served &&
+			!errors.Is(cause, lifecycle.ErrNotRepaired)
+		repairs := cfg.Server.Autopilot && (oldCopy || lifecycle.IsDamage(cause))
 		// A pod may have been added to the recovered cluster, and tenants may have been kept.
-		leftBehind := member != nil && errors.Is(cause, handshake.ErrLeftBehind) &&
-			(cfg.Set != nil || member.HasTenants())
+		leftBehind := n != nil && errors.Is(cause, handshake.ErrLeftBehind) &&
+			(cfg.Set != nil || n.HasTenants())
 		if ctx.Err() != nil || !repairs && !leftBehind {
 			return err
 		}
-		last = startup.Failure{Err: cause, Ran: member != nil, Repeated: last.Err != nil && !served}
-		removed = oldCopy && member != nil
+		last = lifecycle.Failure{Err: cause, Ran: n != nil, Repeated: last.Err != nil && !served}
+		removed = oldCopy && n != nil
 	}
 }
 
@@ -91,7 +91,7 @@ func runMembers(ctx context.Context, cfg node.Config, opened chan<- *node.Node) 
 // never released. It returns if the cause is another, or if the system cannot do that.
 // It never unlocks restarting, so that only the first of several failures restarts the program.
 func restartForRepair(cause error, restarting *sync.Mutex, log *slog.Logger) {
-	if !startup.IsDamage(cause) && !errors.Is(cause, fs.ErrNotExist) {
+	if !lifecycle.IsDamage(cause) && !errors.Is(cause, fs.ErrNotExist) {
 		return
 	}
 	restarting.Lock()

@@ -5,8 +5,8 @@ import (
 	"runtime/debug"
 	"testing"
 
+	"github.com/kvorum/kvorum/internal/member/admission"
 	"github.com/kvorum/kvorum/internal/raft/sizing"
-	"github.com/kvorum/kvorum/internal/server/admission"
 )
 
 func TestEarlyCollection(t *testing.T) {

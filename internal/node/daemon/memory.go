@@ -10,11 +10,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/migration/preflight"
+	"github.com/kvorum/kvorum/internal/feature/migration"
+	"github.com/kvorum/kvorum/internal/member/admission"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/raft/sizing"
-	"github.com/kvorum/kvorum/internal/server/admission"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/chans"
 )
@@ -55,7 +55,7 @@ func manageMemory(
 	s := &cfg.Server
 	source := newBudgetSource(flags, s.MaxRequestBytes, s.Logger)
 	s.MemoryBudgetBytes = source.first()
-	s.MemoryForMigration = preflight.Memory{
+	s.MemoryForMigration = migration.Memory{
 		LimitBytes:  cmp.Or(source.limit, budget.MachineMemory(os.DirFS("/"))),
 		BudgetBytes: flags.MemoryBudget(), MaxRequestBytes: s.MaxRequestBytes,
 	}

@@ -13,11 +13,11 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/lifecycle"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/local"
-	"github.com/kvorum/kvorum/internal/startup"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 )
@@ -100,7 +100,7 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 // openMember opens a member. If ctx is canceled and the member does not stop within
 // openCancelTimeout, openMember abandons it so that the process can exit. The data directory is
 // then in the same state as after a crash.
-func openMember(ctx context.Context, cfg node.Config, last startup.Failure) (*node.Node, error) {
+func openMember(ctx context.Context, cfg node.Config, last lifecycle.Failure) (*node.Node, error) {
 	type outcome struct {
 		member *node.Node
 		err    error
@@ -126,23 +126,23 @@ func openMember(ctx context.Context, cfg node.Config, last startup.Failure) (*no
 
 // serveUntilDone waits until ctx is canceled or the member stops, and closes the member. It returns
 // the cause of an unexpected stop.
-func serveUntilDone(ctx context.Context, member *node.Node, log *slog.Logger) error {
+func serveUntilDone(ctx context.Context, n *node.Node, log *slog.Logger) error {
 	select {
-	case <-member.Ready():
+	case <-n.Ready():
 		notifyReady(log)
 	case <-ctx.Done():
-	case <-member.Done():
+	case <-n.Done():
 	}
 	select {
 	case <-ctx.Done():
-	case <-member.Done():
+	case <-n.Done():
 	}
-	err := member.Close()
-	if errors.Is(err, server.ErrRemoved) { // the signal to stop closely followed the removal
+	err := n.Close()
+	if errors.Is(err, member.ErrRemoved) { // the signal to stop closely followed the removal
 		return nil
 	}
 	// removal is intentional, not a failure
-	if why := member.Err(); !errors.Is(why, server.ErrRemoved) {
+	if why := n.Err(); !errors.Is(why, member.ErrRemoved) {
 		return errors.Join(why, err)
 	}
 	return err

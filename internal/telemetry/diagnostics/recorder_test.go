@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/test/bufconn"
 
-	"github.com/kvorum/kvorum/internal/server/local"
+	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/replica/group"
 )
 

@@ -2,7 +2,7 @@ package metrics
 
 import (
 	"github.com/kvorum/kvorum/internal/kv/command"
-	"github.com/kvorum/kvorum/internal/server/monitor"
+	"github.com/kvorum/kvorum/internal/member/monitor"
 )
 
 // autopilot sends the metrics of autopilot.

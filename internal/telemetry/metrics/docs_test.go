@@ -12,12 +12,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/internal/feature/backup"
+	"github.com/kvorum/kvorum/internal/feature/shares"
+	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/member/local"
+	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
-	"github.com/kvorum/kvorum/internal/server/archiver"
-	"github.com/kvorum/kvorum/internal/server/health"
-	"github.com/kvorum/kvorum/internal/server/local"
-	"github.com/kvorum/kvorum/internal/server/monitor"
-	"github.com/kvorum/kvorum/internal/server/shares"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -41,7 +41,7 @@ func referenceRows(t *testing.T) map[string]string {
 		c.collectServer(s, n)
 		c.collectPeers(s, n)
 		now := archive.Mark{Index: 1, Time: time.Now()}
-		collectArchive(s, &archiver.Status{
+		collectArchive(s, &backup.Status{
 			Status: archive.Status{Archived: now, Base: now, Untried: now.Time},
 		})
 		collectWitness(s, &witnessctl.Status{})

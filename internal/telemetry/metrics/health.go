@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/health"
 )
 
 const (
@@ -31,7 +31,7 @@ type healthCache struct {
 }
 
 // get returns the previous findings if an assessment takes long, or nil if it is the first.
-func (c *healthCache) get(member *server.Server) health.Findings {
+func (c *healthCache) get(member *member.Server) health.Findings {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.running == nil && time.Since(c.at) >= healthMaxAge {
@@ -49,7 +49,7 @@ func (c *healthCache) get(member *server.Server) health.Findings {
 	return c.findings
 }
 
-func (c *healthCache) runAssessment(member *server.Server) {
+func (c *healthCache) runAssessment(member *member.Server) {
 	report := member.Monitor.Health(context.Background())
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -7,8 +7,8 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/monitor"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -54,7 +54,7 @@ type Sample struct {
 }
 
 // RecordHistory starts sampling a member. Services must not be called afterward.
-func (m *Metrics) RecordHistory(member *server.Server) {
+func (m *Metrics) RecordHistory(member *member.Server) {
 	m.wait.Go(func() { m.runHistory(member) })
 }
 
@@ -95,7 +95,7 @@ func (h *history) since(after int64) (out []Sample) {
 }
 
 // runHistory takes a sample at every multiple of SampleInterval.
-func (m *Metrics) runHistory(member *server.Server) {
+func (m *Metrics) runHistory(member *member.Server) {
 	before := m.read(member)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -127,7 +127,7 @@ type reading struct {
 	memoryBytes   int64
 }
 
-func (m *Metrics) read(member *server.Server) *reading {
+func (m *Metrics) read(member *member.Server) *reading {
 	r := &reading{at: time.Now(), member: member.Monitor.Meter.Measure()}
 	r.leader, _ = member.Local.LeaderChanged()
 	for name, counts := range map[string][]uint64{

@@ -3,17 +3,17 @@ package metrics
 import (
 	"time"
 
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/archiver"
-	"github.com/kvorum/kvorum/internal/server/local"
-	"github.com/kvorum/kvorum/internal/server/monitor"
+	"github.com/kvorum/kvorum/internal/feature/backup"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/local"
+	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
 )
 
 // memberCollector reads a member's statistics at scrape time.
 type memberCollector struct {
 	metrics       *Metrics
-	member        *server.Server
+	member        *member.Server
 	id, goVersion string
 }
 
@@ -188,7 +188,7 @@ func (c *memberCollector) collectPeers(s sender, n monitor.Measurements) {
 }
 
 // collectArchive emits the continuous backup metrics, if an archive is configured.
-func collectArchive(s sender, a *archiver.Status) {
+func collectArchive(s sender, a *backup.Status) {
 	if a == nil {
 		return
 	}

@@ -1,6 +1,6 @@
 package metrics
 
-import "github.com/kvorum/kvorum/internal/server/admission"
+import "github.com/kvorum/kvorum/internal/member/admission"
 
 // collectMemory emits the metrics of the memory budget.
 func (c *memberCollector) collectMemory(s sender) {

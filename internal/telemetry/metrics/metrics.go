@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
-	"github.com/kvorum/kvorum/internal/server"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -118,7 +118,7 @@ func newPromHistogram(name, help string, buckets []float64) prometheus.Histogram
 }
 
 // Watch adds the metrics that are read from member at scrape time.
-func (m *Metrics) Watch(member *server.Server) {
+func (m *Metrics) Watch(member *member.Server) {
 	m.member.Store(&memberCollector{
 		metrics: m, member: member, id: member.Local.ID().String(), goVersion: runtime.Version(),
 	})
@@ -132,7 +132,7 @@ func (m *Metrics) Close() {
 }
 
 // runLeaders counts leader changes.
-func (m *Metrics) runLeaders(member *server.Server) {
+func (m *Metrics) runLeaders(member *member.Server) {
 	var last group.MemberID
 	for {
 		leader, changed := member.Local.LeaderChanged()

@@ -30,9 +30,9 @@ import (
 	"github.com/kvorum/kvorum/internal/api/grpcserver"
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/watch"
-	"github.com/kvorum/kvorum/internal/server"
-	"github.com/kvorum/kvorum/internal/server/local"
-	"github.com/kvorum/kvorum/internal/server/space"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/local"
+	"github.com/kvorum/kvorum/internal/member/space"
 )
 
 var _ local.Observer = (*Metrics)(nil)
@@ -61,10 +61,10 @@ func value(t *testing.T, text, series string) float64 {
 }
 
 // openMember starts a single member in memory.
-func openMember(t *testing.T, m *Metrics) *server.Server {
+func openMember(t *testing.T, m *Metrics) *member.Server {
 	t.Helper()
-	s, err := server.Open(server.Config{FS: vfs.NewMem(), DataDir: "d",
-		Hooks: server.Hooks{Observer: m}})
+	s, err := member.Open(member.Config{FS: vfs.NewMem(), DataDir: "d",
+		Hooks: member.Hooks{Observer: m}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,7 +3,7 @@ package metrics
 import (
 	"strconv"
 
-	"github.com/kvorum/kvorum/internal/server/monitor"
+	"github.com/kvorum/kvorum/internal/member/monitor"
 )
 
 // quotas sends the limits and the usage of the prefix quotas. Metrics require no credentials, so

@@ -1,6 +1,6 @@
 package metrics
 
-import "github.com/kvorum/kvorum/internal/server/shares"
+import "github.com/kvorum/kvorum/internal/feature/shares"
 
 // maxResources limits the Kubernetes resources that have metrics.
 const maxResources = 20

@@ -19,7 +19,7 @@ var libraries = []string{"client", "replica", "host", "hammer", "kubernetes/kvor
 
 // serverLayers are the directories that no library may depend on, even indirectly.
 var serverLayers = []string{
-	"internal/kv", "internal/server", "internal/startup", "internal/logical", "internal/node",
+	"internal/kv", "internal/member", "internal/lifecycle", "internal/feature/logical", "internal/node",
 }
 
 // forbidden lists the modules that the main module must not import, with the reason and the
@@ -42,7 +42,7 @@ var forbidden = []struct {
 		reason: "the database is Pebble; bbolt only checks snapshot files and engines in tests",
 		except: func(f *goFile) bool {
 			return f.isTest() && (f.dir == "host/hosttest" ||
-				f.dir == "internal/storage/etcdsnap" || f.dir == "internal/migration/etcdmigrate")
+				f.dir == "internal/storage/etcdsnap" || f.dir == "internal/feature/migration")
 		},
 	},
 	{module: "github.com/stretchr/testify", reason: "tests use testing and datadriven"},

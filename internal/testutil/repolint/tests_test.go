@@ -7,7 +7,7 @@ import (
 
 // injectedLatency maps each test file that may wait for a fixed time to its reason.
 var injectedLatency = map[string]string{
-	"internal/logical/findings_linux_test.go": "slows down a disk and a network",
+	"internal/feature/logical/findings_linux_test.go": "slows down a disk and a network",
 }
 
 // TestNoTestSleeps forbids time.Sleep in tests, and retry.For outside of a loop that polls. Files

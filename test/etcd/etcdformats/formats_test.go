@@ -19,11 +19,10 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/internal/feature/migration"
+	"github.com/kvorum/kvorum/internal/feature/migration/etcddir"
+	"github.com/kvorum/kvorum/internal/feature/migration/etcdpeer"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/migration/etcddir"
-	"github.com/kvorum/kvorum/internal/migration/etcdfollow"
-	"github.com/kvorum/kvorum/internal/migration/etcdmigrate"
-	"github.com/kvorum/kvorum/internal/migration/etcdpeer"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 	"github.com/kvorum/kvorum/test/harness"
@@ -190,7 +189,7 @@ func (c *trial) runKvorum(kvorum string, m *harness.Member) {
 	before := snapFiles()
 	// The branch is not taken, so the WAL grows and the database does not.
 	large := clientv3.OpPut("unused", strings.Repeat("x", 1<<20))
-	for range etcdfollow.DefaultCheckpointBytes>>20 + 1 {
+	for range migration.DefaultCheckpointBytes>>20 + 1 {
 		c.Until("fill the WAL", func(ctx context.Context) error {
 			_, err := c.client.Txn(ctx).Else(large).Commit()
 			return err
@@ -345,14 +344,14 @@ func (c *trial) checkpoint(m *harness.Member, removed uint64) {
 	defer from.Close()
 	fs, logger := vfs.NewMem(), slog.New(slog.DiscardHandler)
 	cluster, id := w.Identity()
-	opts := etcdmigrate.Options{
+	opts := migration.Options{
 		Store: store.Options{FS: fs, Dir: "store", Logger: logger},
 		Log: raftlog.Options{
 			FS: fs, Dir: "log", Logger: logger, SegmentSizeBytes: 1 << 20,
 			Identity: raftlog.Identity{Cluster: cluster, Member: group.MemberID(id)},
 		},
 	}
-	_, err = etcdmigrate.Migrate(from, opts)
+	_, err = migration.Migrate(from, opts)
 	must(t, err)
 	s, err := store.Open(opts.Store)
 	must(t, err)
@@ -360,7 +359,7 @@ func (c *trial) checkpoint(m *harness.Member, removed uint64) {
 	view, err := s.Export()
 	must(t, err)
 	defer view.Close()
-	state := etcdmigrate.Snapshot(c.ctx, view, c.version, "")
+	state := migration.Snapshot(c.ctx, view, c.version, "")
 	state.Removed = from.Removed
 	must(t, w.WriteCheckpoint(state))
 	must(t, w.Purge(from.Index))

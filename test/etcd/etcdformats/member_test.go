@@ -15,8 +15,8 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kvorum/kvorum/internal/migration/etcddir"
-	"github.com/kvorum/kvorum/internal/migration/etcdpeer"
+	"github.com/kvorum/kvorum/internal/feature/migration/etcddir"
+	"github.com/kvorum/kvorum/internal/feature/migration/etcdpeer"
 	"github.com/kvorum/kvorum/test/harness"
 )
 

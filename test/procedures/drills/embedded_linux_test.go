@@ -11,8 +11,8 @@ import (
 	"syscall"
 
 	"github.com/kvorum/kvorum"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/node/config"
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/test/harness/simos"
 )
 
@@ -63,7 +63,7 @@ func runEmbedded(p *simos.Process) error {
 	case <-ctx.Done():
 	case <-m.Done():
 	}
-	if err := errors.Join(m.Close(), m.Err()); !errors.Is(err, server.ErrRemoved) {
+	if err := errors.Join(m.Close(), m.Err()); !errors.Is(err, member.ErrRemoved) {
 		return err
 	}
 	return nil

@@ -10,13 +10,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
 // TestFindings covers the findings that need real processes, another release or etcd. Each case
 // causes the condition, sees it in every view, follows the remedy, and sees it clear. The other
-// findings are tested in internal/logical.
+// findings are tested in internal/feature/logical.
 func TestFindings(t *testing.T) {
 	if testing.Short() || *selection != "" {
 		t.Skip("runs only with all drills")

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/server/health"
+	"github.com/kvorum/kvorum/internal/member/health"
 )
 
 // This file lets a drill run the next steps that a command prints.

@@ -15,8 +15,8 @@ import (
 	"filippo.io/age"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/node"
-	"github.com/kvorum/kvorum/internal/server"
 	"github.com/kvorum/kvorum/replica/archive"
 	archiveat "github.com/kvorum/kvorum/replica/archive/place"
 	"github.com/kvorum/kvorum/replica/group"
@@ -61,9 +61,9 @@ func startEncrypted(t *testing.T, dir, location, keyFile string) (c *cluster, st
 		t.Fatal(err)
 	}
 	log := baseWritten{slog.DiscardHandler, make(chan struct{}, 10)}
-	config := server.Config{
-		Name: server.DefaultName, DataDir: dir,
-		Tuning: server.Tuning{TickInterval: 10 * time.Millisecond, ArchiveTryInterval: -1},
+	config := member.Config{
+		Name: member.DefaultName, DataDir: dir,
+		Tuning: member.Tuning{TickInterval: 10 * time.Millisecond, ArchiveTryInterval: -1},
 	}
 	if location != "" {
 		to, err := archiveat.Open(location, keyFile, false)

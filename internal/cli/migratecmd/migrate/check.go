@@ -12,9 +12,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/internal/feature/migration"
+	"github.com/kvorum/kvorum/internal/feature/migration/etcdapply"
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/migration/etcdapply"
-	"github.com/kvorum/kvorum/internal/migration/preflight"
 )
 
 // CheckReport is the result of "kvorum migrate check".
@@ -29,7 +29,7 @@ type CheckReport struct {
 func Check(
 	ctx context.Context, c Cluster, source *Source, noSource error, progress func(string),
 ) *CheckReport {
-	var facts preflight.Facts
+	var facts migration.Facts
 	var own Findings // the checks that a starting member performs in other ways, or not at all
 	progress("querying the members")
 	s, err := c.survey(ctx)
@@ -41,7 +41,7 @@ func Check(
 	} else {
 		defer s.close()
 		for _, m := range s.members {
-			facts.Members.Value = append(facts.Members.Value, preflight.Member{
+			facts.Members.Value = append(facts.Members.Value, migration.CheckedMember{
 				Name: m.Name, Learner: m.Learner, Runs: m.Runs, Version: m.Version,
 				Unhealthy: s.unhealthy(ctx, m),
 			})
@@ -51,14 +51,14 @@ func Check(
 	}
 	progress("reading etcd's flags and files")
 	member := observeMember(&facts, &own, s, source, noSource)
-	self := slices.IndexFunc(facts.Members.Value, func(m preflight.Member) bool { return m.Self })
+	self := slices.IndexFunc(facts.Members.Value, func(m migration.CheckedMember) bool { return m.Self })
 	if self >= 0 { // otherwise, this may not be a member's machine
 		progress("testing the network")
 		peers, _ := member.PeerClient() // without valid TLS files, the probes test less
 		own = append(own, checkNetwork(ctx, peers.Prober(), s.members, self)...)
 	}
 	f := facts.Check()
-	data := slices.IndexFunc(f, func(f preflight.Finding) bool { return f.Check == "data" })
+	data := slices.IndexFunc(f, func(f migration.Finding) bool { return f.Check == "data" })
 	f = slices.Insert(f, data, own...)
 	return &CheckReport{Result: f.Worst(), Findings: f}
 }
@@ -75,11 +75,11 @@ func (r *CheckReport) Print(out io.Writer) {
 }
 
 // unhealthy returns the reason why a member cannot serve requests, or nil.
-func (s *survey) unhealthy(ctx context.Context, m *Member) preflight.Fact[error] {
+func (s *survey) unhealthy(ctx context.Context, m *Member) migration.Fact[error] {
 	err := errors.New(m.Error)
 	switch {
 	case m.status == nil && isDenied(err):
-		return preflight.Fact[error]{Unknown: fmt.Errorf("%w: specify --user root", err)}
+		return migration.Fact[error]{Unknown: fmt.Errorf("%w: specify --user root", err)}
 	case m.status == nil:
 	case m.status.Leader == 0:
 		err = errors.New("it has no leader")
@@ -91,7 +91,7 @@ func (s *survey) unhealthy(ctx context.Context, m *Member) preflight.Fact[error]
 			err = nil
 		}
 	}
-	return preflight.Fact[error]{Value: err}
+	return migration.Fact[error]{Value: err}
 }
 
 // isDenied reports whether a request failed for lack of credentials or permissions.
@@ -106,7 +106,7 @@ func is(err, etcdError error) bool {
 
 // alarms returns the active alarms. etcd lists those of the whole cluster, and nothing else but a
 // missing leader, in the status of each member.
-func (s *survey) alarms() (alarms preflight.Fact[[]string]) {
+func (s *survey) alarms() (alarms migration.Fact[[]string]) {
 	alarms.Unknown = errors.New("no member with a leader responded")
 	for _, m := range s.members {
 		if m.status.GetLeader() != 0 {
@@ -117,7 +117,7 @@ func (s *survey) alarms() (alarms preflight.Fact[[]string]) {
 }
 
 // downgrade reports whether a downgrade is in progress.
-func (s *survey) downgrade(ctx context.Context) (active preflight.Fact[bool]) {
+func (s *survey) downgrade(ctx context.Context) (active migration.Fact[bool]) {
 	m := s.etcdVoter()
 	if m == nil {
 		if len(s.where(func(m *Member) bool { return m.Runs != runsKvorum })) > 0 {

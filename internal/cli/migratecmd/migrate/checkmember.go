@@ -10,8 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/migration/etcddir"
-	"github.com/kvorum/kvorum/internal/migration/preflight"
+	"github.com/kvorum/kvorum/internal/feature/migration"
+	"github.com/kvorum/kvorum/internal/feature/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/node/daemon"
@@ -24,7 +24,7 @@ var errOtherCluster = errors.New("not a member of the cluster that was checked")
 // observeMember checks the flags of one member, and adds its files and resources to the facts. s is
 // nil if the cluster did not respond. It returns the member's configuration if that is valid.
 func observeMember(
-	facts *preflight.Facts, f *Findings, s *survey, source *Source, noSource error,
+	facts *migration.Facts, f *Findings, s *survey, source *Source, noSource error,
 ) *node.Config {
 	var member *node.Config
 	var flags *config.Config
@@ -44,7 +44,7 @@ func observeMember(
 		facts.Data = errors.New("requires a member of the cluster that was checked")
 	}
 	facts.Disk.Value, facts.Disk.Unknown = observeDisk(member.Server.DataDir)
-	facts.Memory.Value = preflight.Memory{
+	facts.Memory.Value = migration.Memory{
 		LimitBytes: source.MemoryBytes, BudgetBytes: flags.MemoryBudget(),
 		MaxRequestBytes: member.Server.MaxRequestBytes,
 	}
@@ -113,7 +113,7 @@ func checkFiles(f *Findings, source *Source, err error) {
 }
 
 // observeData returns the value of Facts.Data, and marks the member that owns the directory.
-func observeData(facts *preflight.Facts, s *survey, dir, walDir string) error {
+func observeData(facts *migration.Facts, s *survey, dir, walDir string) error {
 	if !etcddir.Exists(vfs.Default, dir) {
 		return fmt.Errorf("%s has no readable etcd database: run this command on the member's "+
 			"machine, as root or as etcd's user, before the cutover", dir)
@@ -132,14 +132,14 @@ func observeData(facts *preflight.Facts, s *survey, dir, walDir string) error {
 	return nil
 }
 
-func observeDisk(dir string) (preflight.Disk, error) {
+func observeDisk(dir string) (migration.Disk, error) {
 	info, err := os.Stat(filepath.Join(dir, etcddir.Name, "snap", "db"))
 	if err != nil {
-		return preflight.Disk{}, err
+		return migration.Disk{}, err
 	}
 	if info.IsDir() {
-		return preflight.Disk{}, fmt.Errorf("%s has no etcd database", dir)
+		return migration.Disk{}, fmt.Errorf("%s has no etcd database", dir)
 	}
 	usage, err := durable.DiskUsage(vfs.Default, dir)
-	return preflight.Disk{DatabaseBytes: info.Size(), FreeBytes: int64(usage.AvailBytes)}, err
+	return migration.Disk{DatabaseBytes: info.Size(), FreeBytes: int64(usage.AvailBytes)}, err
 }

@@ -2,5 +2,5 @@
 // rolling migration from etcd. Both use only the client API and read-only access to files, so they
 // can run against production. The migration itself is performed by the members.
 //
-// The checks are in package preflight. Whatever could not be examined is Unchecked, never OK.
+// The checks are in package migration. Whatever could not be examined is Unchecked, never OK.
 package migrate

@@ -1,17 +1,17 @@
 package migrate
 
-import "github.com/kvorum/kvorum/internal/migration/preflight"
+import "github.com/kvorum/kvorum/internal/feature/migration"
 
 // Both commands report their results in the form of the member's own checks.
 type (
-	Result   = preflight.Result
-	Findings = preflight.Findings
+	Result   = migration.Verdict
+	Findings = migration.Findings
 )
 
 // The results, in order of increasing severity.
 const (
-	OK        = preflight.OK
-	Warning   = preflight.Warning
-	Unchecked = preflight.Unchecked
-	Failed    = preflight.Failed
+	OK        = migration.OK
+	Warning   = migration.Warning
+	Unchecked = migration.Unchecked
+	Failed    = migration.Failed
 )

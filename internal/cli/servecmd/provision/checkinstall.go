@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/cluster/crlexchange"
+	"github.com/kvorum/kvorum/internal/feature/pki"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 )
 
@@ -28,7 +28,7 @@ const outdatedRemedy = "these files come from an outdated copy of the directory:
 type Installation struct {
 	// Dir has the new files, and Installed is the machine's configDir.
 	Dir, Installed string
-	// StoredLists is the member's crlexchange.Config.File.
+	// StoredLists is the member's pki.Config.File.
 	StoredLists string
 }
 
@@ -47,7 +47,7 @@ func (in Installation) Check(ctx context.Context) (warnings []string, _ error) {
 	}
 	// The new file repairs a damaged one.
 	installed, _ := readLists(in.Installed)
-	stored, voters := crlexchange.Stored(in.StoredLists)
+	stored, voters := pki.Stored(in.StoredLists)
 	// The new lists may withdraw a revocation of the member's own certificates.
 	known, err := tlsconfig.ParseEntries(slices.Concat(next, installed, stored)...)
 	if err != nil {

@@ -20,7 +20,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/cluster/crlexchange"
+	"github.com/kvorum/kvorum/internal/feature/pki"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 )
@@ -43,7 +43,7 @@ type machine struct {
 
 // process is the state of a running member.
 type process struct {
-	exchange         *crlexchange.Exchange
+	exchange         *pki.Exchange
 	clientPort, port *tls.Config
 	dial             func() *tls.Config
 }
@@ -70,7 +70,7 @@ func newMachine(t *testing.T, name string, number int, voters func() []*machine)
 }
 
 func (m *machine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.URL.Path == crlexchange.Path {
+	if r.URL.Path == pki.Path {
 		m.running().exchange.ServeHTTP(w, r)
 		return
 	}
@@ -85,11 +85,11 @@ func (m *machine) argument() string {
 	return fmt.Sprintf("%s=%s:%d", m.name, address.IP, address.Port-peerPort)
 }
 
-func (m *machine) Peers() (others []crlexchange.Peer, isVoter bool) {
+func (m *machine) Peers() (others []pki.Peer, isVoter bool) {
 	for _, v := range m.voters() {
 		if v != m {
 			others = append(others,
-				crlexchange.Peer{Name: v.name, URLs: []string{v.url()}, IsVoter: true})
+				pki.Peer{Name: v.name, URLs: []string{v.url()}, IsVoter: true})
 		}
 	}
 	return others, slices.Contains(m.voters(), m)
@@ -129,7 +129,7 @@ func (m *machine) start() {
 	withoutLists.Shared = nil
 	exchangeTLS, err := withoutLists.Client()
 	must(m.t, err)
-	p := &process{exchange: crlexchange.New(crlexchange.Config{
+	p := &process{exchange: pki.New(pki.Config{
 		Lists:  map[string]*tlsconfig.SharedLists{"client": clients.Shared, "peer": peers.Shared},
 		Client: bootstrap.PeerClient{TLS: exchangeTLS}, CertFile: peers.CertFile,
 		FS: vfs.Default, File: m.storedLists(), Logger: slog.New(slog.DiscardHandler),

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/ops/devcluster"
-	"github.com/kvorum/kvorum/internal/server/local"
 	"github.com/kvorum/kvorum/internal/util/dnscache"
 )
 

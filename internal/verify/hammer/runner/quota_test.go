@@ -10,8 +10,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/node"
-	"github.com/kvorum/kvorum/internal/server"
 )
 
 // newSmallMember runs a single-member cluster with the given quota in bytes.
@@ -22,7 +22,7 @@ func newSmallMember(t *testing.T, quota int64) string {
 		t.Fatal(err)
 	}
 	cfg := node.Config{
-		Server:          server.Config{Name: server.DefaultName, DataDir: t.TempDir()},
+		Server:          member.Config{Name: member.DefaultName, DataDir: t.TempDir()},
 		ClientListeners: []net.Listener{l},
 	}
 	cfg.Server.Tuning.QuotaBytes = quota

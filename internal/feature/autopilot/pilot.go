@@ -1,0 +1,325 @@
+package autopilot
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/cluster/membership"
+	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member/admission"
+	"github.com/kvorum/kvorum/internal/member/supervisor"
+	"github.com/kvorum/kvorum/internal/raft/history"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/replica/core"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+const (
+	// reportKind is the kind of report that returns a Report.
+	reportKind = "autopilot"
+	// checkInterval is the interval of the local checks.
+	checkInterval = 250 * time.Millisecond
+)
+
+// Member holds the operations that a Pilot uses. They must be safe for concurrent use.
+type Member struct {
+	Local
+	Store     Store
+	Admission *admission.Cluster
+	// VerifyFiles checks the data directory; see datadir.Verify.
+	VerifyFiles func() (datadir.Identity, error)
+	// Quota returns the quota that the member enforces. OverQuota reports whether req exceeds it.
+	Quota     func() int64
+	OverQuota func(req proto.Message) bool
+	// ShortOfDisk reports whether a lack of disk space limits the writes of the whole cluster.
+	ShortOfDisk func() bool
+	// LogBytes returns the size of the Raft log.
+	LogBytes func() int64
+
+	// QuorumProgress confirms that there is a quorum, and returns the leader's view of the members.
+	QuorumProgress func(ctx context.Context) ([]core.Progress, error)
+	// UsesWitness reports whether the member leads with the vote of the witness.
+	UsesWitness func() bool
+	// Ping makes a round trip to a voter or the witness.
+	Ping func(ctx context.Context, id group.MemberID) error
+	// ServeReport answers the Reports of all members, which returns the JSON of those that respond.
+	ServeReport func(kind string, report func(query []byte) (any, error))
+	Reports     func(ctx context.Context, kind string) map[group.MemberID][]byte
+
+	Propose func(ctx context.Context, req *pb.InternalRaftRequest) error
+	Change  func(ctx context.Context, c membership.Change) (store.MemberTable, error)
+	// HandOver transfers leadership if the member is the leader.
+	HandOver func(ctx context.Context) error
+}
+
+// Local is the part of local.Member that a Pilot uses.
+type Local interface {
+	Ready() <-chan struct{}
+	Leadership() core.Status
+	// Connected reports whether a peer is reachable.
+	Connected(id group.MemberID) bool
+	Fail(reason error)
+}
+
+// Store is the part of store.Store that a Pilot uses.
+type Store interface {
+	AlarmActive(kind pb.AlarmType, member group.MemberID) bool
+	Alarms(kind pb.AlarmType) []*pb.AlarmMember
+	Autopilot() store.Autopilot
+	CompactRevision() int64
+	FeatureLevel() uint64
+	HistoryBytes() int64
+	MemberTable() store.MemberTable
+	PhysicalBytes() int64
+	Pruning() bool
+	Revision() int64
+	RevisionKeeping(keepBytes int64) (int64, error)
+	SizeBytes() int64
+}
+
+// Histories is a member's record of its own history, and of the peers that have another one.
+type Histories interface {
+	// Own returns the member's history, or nil if it has none yet.
+	Own() *history.History
+	// Compare records a conflict if the process at a member's address has another history.
+	Compare(id group.MemberID, theirs *history.History)
+}
+
+// Scope is what autopilot manages in a logical cluster. The cluster's root replaces its members and
+// sets its quota.
+type Scope int
+
+// The values of Scope.
+const (
+	Off              Scope = iota
+	Alarms                 // clears the alarms whose cause has ended
+	AlarmsAndHistory       // also compacts the history near the quota
+)
+
+// Pacing holds the settings that limit how fast autopilot acts.
+type Pacing struct {
+	// ReplaceInterval is the minimum time between two replacements. 0 means DefaultReplaceInterval.
+	ReplaceInterval time.Duration
+}
+
+// Config configures a Pilot.
+type Config struct {
+	// Enabled is --autopilot. IfNew limits it to a cluster that this member bootstraps, or in which
+	// a member has run with autopilot.
+	Enabled, IfNew bool
+	// Scope replaces Enabled in a logical cluster, and is nil elsewhere. Its result may change.
+	Scope func() Scope
+	// FixedQuota is set if the member does not follow the automatic quota.
+	FixedQuota bool
+	Pacing
+
+	// Cluster, ID, Name and Disk identify the member, and Since is its start time.
+	Cluster    uint64
+	ID         group.MemberID
+	Name, Disk string
+	Since      time.Time
+
+	FS              vfs.FS
+	DataDir, LogDir string
+	// Client polls the addresses of unreachable members.
+	Client          bootstrap.PeerClient
+	ElectionTimeout time.Duration
+	Histories       Histories
+	Logger          *slog.Logger
+}
+
+// Pilot runs autopilot on one member, and holds the part of its state that is not replicated. Every
+// member has one, because a member without autopilot still reports to those with it. Its methods
+// are safe for concurrent use.
+type Pilot struct {
+	cfg    Config
+	member Member
+	// compacting is held while this member proposes a compaction.
+	compacting sync.Mutex
+	// adopted is set if the data directory has datadir.AutopilotFile.
+	adopted atomic.Bool
+
+	mu sync.Mutex
+	// blocked holds, by member name, why this member cannot have that member replaced.
+	blocked map[string]string
+	// outgrown has the limits of the members that were too small for the database at this member's
+	// last review as the leader.
+	outgrown []string
+}
+
+// New returns a Pilot. It does not call the member, which need not be open yet.
+func New(cfg Config, member Member) *Pilot {
+	return &Pilot{cfg: cfg, member: member, blocked: make(map[string]string)}
+}
+
+// Start is the Pilot's supervisor.Component. The tasks are separate so that a slow peer does not
+// delay a compaction.
+func (p *Pilot) Start(tasks *supervisor.Supervisor) {
+	p.member.ServeReport(reportKind, func([]byte) (any, error) { return p.ownReport(), nil })
+	if p.cfg.Scope != nil {
+		space, journal := &spaceManager{Pilot: p}, &journalLogger{Pilot: p}
+		tasks.GoEvery(quotaInterval, func(ctx context.Context) {
+			if p.disarms() {
+				space.reviewed = time.Time{} // every step includes a review
+				space.step(ctx)
+				journal.step(ctx)
+			}
+		})
+	}
+	if !p.cfg.Enabled {
+		return
+	}
+	repeat := func(interval time.Duration, step supervisor.Task) {
+		tasks.GoEvery(interval, func(ctx context.Context) {
+			if p.Active() {
+				step(ctx)
+			}
+		})
+	}
+	repeat(PollInterval, (&repairPoller{Pilot: p}).step)
+	repeat(checkInterval, (&ownFiles{Pilot: p}).step)
+	repeat(checkInterval, (&spaceManager{Pilot: p}).step)
+	repeat(checkInterval, (&journalLogger{Pilot: p}).step)
+}
+
+func (p *Pilot) store() Store { return p.member.Store }
+
+// setBlocked records why the named member is not replaced, or with a nil error that nothing blocks
+// it. Each new reason is logged.
+func (p *Pilot) setBlocked(name string, why error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case why == nil:
+		delete(p.blocked, name)
+	case p.blocked[name] != why.Error():
+		p.blocked[name] = why.Error()
+		p.cfg.Logger.Warn("autopilot is not replacing a member", "name", name, "reason", why)
+	}
+}
+
+// Active reports whether this member's autopilot may act. The feature level is 0 during a rolling
+// upgrade, and until a migration from etcd is complete.
+func (p *Pilot) Active() bool {
+	return p.enabled() && p.store().FeatureLevel() >= 1
+}
+
+// disarms is like Active, but also holds if autopilot only clears alarms.
+func (p *Pilot) disarms() bool {
+	return p.Active() ||
+		p.cfg.Scope != nil && p.cfg.Scope() == Alarms && p.store().FeatureLevel() >= 1
+}
+
+// enabled reports whether this member runs with autopilot; see Config.IfNew.
+func (p *Pilot) enabled() bool {
+	if p.cfg.Scope != nil {
+		return p.cfg.Scope() == AlarmsAndHistory
+	}
+	return p.cfg.Enabled && (!p.cfg.IfNew || p.adopted.Load() || p.store().Autopilot().HasRun())
+}
+
+// Adopt reads from the data directory whether the cluster has autopilot. If create is set, it first
+// records that it has.
+func (p *Pilot) Adopt(create bool) error {
+	if !p.cfg.IfNew || p.adopted.Load() {
+		return nil
+	}
+	path := p.cfg.FS.PathJoin(p.cfg.DataDir, datadir.AutopilotFile)
+	exists, err := durable.Exists(p.cfg.FS, path)
+	if err == nil && !exists && create {
+		exists, err = true, durable.Replace(p.cfg.FS, path, strings.NewReader(""))
+	}
+	if err != nil {
+		return fmt.Errorf("failed to record that the cluster has autopilot: %w", err)
+	}
+	p.adopted.Store(exists)
+	return nil
+}
+
+// isReady reports whether the member serves clients.
+func (p *Pilot) isReady() bool {
+	return chans.IsClosed(p.member.Ready())
+}
+
+// journalLogger logs the actions of all members that were taken since this member started.
+type journalLogger struct {
+	*Pilot
+	logged uint64 // sequence number of the last action seen
+}
+
+func (l *journalLogger) step(context.Context) {
+	for _, e := range l.store().Autopilot().Journal {
+		if e.Sequence > l.logged && e.Time.After(l.cfg.Since) {
+			l.cfg.Logger.Info("autopilot: "+e.Summary, "action", string(e.Kind), "reason", e.Reason)
+		}
+		l.logged = max(l.logged, e.Sequence)
+	}
+}
+
+// act proposes req, which may be empty, together with a change of autopilot's state.
+func (p *Pilot) act(ctx context.Context, req *pb.InternalRaftRequest, c command.Autopilot) error {
+	command.SetExtension(req, command.Extension{Autopilot: &c})
+	err := p.member.Propose(ctx, req)
+	if err != nil && ctx.Err() == nil && c.Action != nil && !errors.Is(err, store.ErrCompacted) {
+		p.cfg.Logger.Info("autopilot action failed; retrying", "action", string(c.Action.Kind),
+			"error", err)
+	}
+	return err
+}
+
+// ownReport verifies this member's files and measures its resources.
+func (p *Pilot) ownReport() Report {
+	r := Report{
+		Damage: p.damage(), BudgetBytes: p.member.Admission.Limits().TotalBytes,
+		DiskIndex:  true,
+		QuotaBytes: p.member.Quota(), MachineBytes: budget.MachineMemory(os.DirFS("/")),
+		AutoQuota: p.enabled() && !p.cfg.FixedQuota,
+	}
+	if usage, err := durable.DiskUsage(p.cfg.FS, p.cfg.DataDir); err == nil {
+		r.FreeBytes = int64(usage.AvailBytes)
+		r.DiskBytes = r.FreeBytes + p.store().PhysicalBytes()
+		if p.cfg.LogDir == "" {
+			r.DiskBytes += p.member.LogBytes()
+		}
+		// The quota leaves room for one set of kept files. Unreadable files count as used space.
+		kept, _ := datadir.ListKept(p.cfg.FS, p.cfg.DataDir, p.cfg.LogDir)
+		largest := int64(0)
+		for _, k := range kept {
+			largest = max(largest, k.SizeBytes)
+		}
+		r.DiskBytes += largest
+	}
+	if r.Damage == "" && p.store().AlarmActive(pb.AlarmType_CORRUPT, p.cfg.ID) {
+		r.Damage = errDiverged.Error()
+	}
+	return r
+}
+
+// reports returns the reports of the members that respond.
+func (p *Pilot) reports(ctx context.Context) map[group.MemberID]Report {
+	reports := make(map[group.MemberID]Report)
+	for id, data := range p.member.Reports(ctx, reportKind) {
+		var report Report
+		if json.Unmarshal(data, &report) == nil {
+			reports[id] = report
+		}
+	}
+	return reports
+}

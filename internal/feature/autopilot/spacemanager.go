@@ -1,0 +1,238 @@
+package autopilot
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member/admission"
+	"github.com/kvorum/kvorum/internal/member/space"
+	"github.com/kvorum/kvorum/internal/util/terminal"
+	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+const (
+	// quotaInterval is the interval at which the leader reviews the quota and the alarms. NOSPACE
+	// is cleared after two consecutive reviews have found space.
+	quotaInterval = 2 * time.Second
+)
+
+// spaceManager keeps the database within its quota. It belongs to one goroutine.
+type spaceManager struct {
+	*Pilot
+	reviewed time.Time
+	// hadSpace is set if the last review found both a NOSPACE alarm and enough space.
+	hadSpace bool
+	// tooSmall lists the members that could not hold the quota at the last review.
+	tooSmall []group.MemberID
+	settled  space.SettledRevision
+}
+
+func (m *spaceManager) step(ctx context.Context) {
+	if !m.isReady() {
+		return
+	}
+	if m.member.Leadership().Role != replica.Leader {
+		m.hadSpace = false
+		m.setOutgrown(nil)
+		return
+	}
+	if m.cfg.Scope != nil && len(m.store().Alarms(pb.AlarmType_NONE)) == 0 {
+		m.hadSpace = false // a review would have no effect
+	} else if time.Since(m.reviewed) >= quotaInterval {
+		m.reviewed = time.Now()
+		reports := m.reports(ctx)
+		m.adjustQuota(ctx, reports)
+		m.disarm(ctx, reports)
+	}
+	m.compact(ctx)
+}
+
+// compact compacts the history if that is due. No write waits for it, so it can spare the revisions
+// that watchers still need.
+func (m *spaceManager) compact(ctx context.Context) {
+	m.compacting.Lock()
+	defer m.compacting.Unlock()
+	settled, _ := m.settled.Advance(m.store().Revision())
+	_, _ = m.compactNearQuota(ctx, 0, settled) // act has logged the error; the next step retries
+}
+
+// usage returns the size of the database after a write that costs costBytes. History that autopilot
+// must not discard counts as current keys.
+func (p *Pilot) usage(costBytes int64) Usage {
+	u := Usage{QuotaBytes: p.member.Quota(), SizeBytes: p.store().SizeBytes() + costBytes}
+	if p.enabled() {
+		u.HistoryBytes = p.store().HistoryBytes()
+	}
+	return u
+}
+
+// AutomaticQuota returns the quota that the leader has set, or 0 if there is none or this member
+// runs without autopilot.
+func (p *Pilot) AutomaticQuota() int64 {
+	if !p.enabled() || p.cfg.FixedQuota {
+		return 0
+	}
+	return p.store().Autopilot().QuotaBytes
+}
+
+// WouldDisarm reports whether a NOSPACE alarm would be cleared again at once.
+func (p *Pilot) WouldDisarm() bool { return p.disarms() && p.usage(0).HasSpace() }
+
+// compactNearQuota compacts the history if that is due, and reports whether the database shrank.
+// It does not compact beyond maxRevision. The caller holds p.compacting.
+func (p *Pilot) compactNearQuota(ctx context.Context, costBytes, maxRevision int64) (bool, error) {
+	usage := p.usage(costBytes)
+	if p.member.ShortOfDisk() {
+		usage = usage.onShortDisk()
+	}
+	keepBytes, due := usage.Compaction()
+	if !due {
+		return false, nil
+	}
+	return p.compactKeeping(ctx, keepBytes, maxRevision, usage.String())
+}
+
+func (p *Pilot) compactKeeping(
+	ctx context.Context, keepBytes, maxRevision int64, reason string,
+) (bool, error) {
+	revision, err := p.store().RevisionKeeping(keepBytes)
+	revision = min(revision, maxRevision)
+	if err != nil || revision <= max(p.store().CompactRevision(), 0) {
+		return false, err
+	}
+	req := &pb.InternalRaftRequest{Compaction: &pb.CompactionRequest{Revision: revision}}
+	err = p.act(ctx, req, command.Autopilot{Action: command.NewAction(command.ActionCompact,
+		time.Now(), fmt.Sprintf("compacted the history before revision %d", revision), reason)})
+	if errors.Is(err, store.ErrCompacted) {
+		err = nil // another member was faster
+	}
+	return err == nil, err
+}
+
+// MakeRoom handles a write that exceeds the quota. It returns nil if the write should be proposed
+// again. A client can fill the quota between two periodic checks, so the write itself waits for a
+// compaction.
+func (p *Pilot) MakeRoom(ctx context.Context, req proto.Message) error {
+	if !p.Active() {
+		return store.ErrNoSpace
+	}
+	p.compacting.Lock()
+	defer p.compacting.Unlock()
+	for p.member.OverQuota(req) {
+		shrank, err := p.compactNearQuota(ctx, command.Cost(req), math.MaxInt64)
+		switch {
+		case err != nil: // the outcome of the compaction may be unknown, but not that of the write
+			return fmt.Errorf("%w: failed to compact the history: %s", replica.ErrNotSent,
+				err.Error())
+		case !shrank && p.member.OverQuota(req):
+			return store.ErrNoSpace
+		}
+	}
+	return nil
+}
+
+// PruneUrgently reports whether compacted revisions should be removed from the index at the expense
+// of write latency. It may be called while the store opens, when there is no memory pressure yet.
+func (p *Pilot) PruneUrgently() bool {
+	return p.member.Admission.Pressure() >= admission.Shrinking && p.enabled()
+}
+
+// adjustQuota makes the automatic quota follow the resources of a quorum.
+func (m *spaceManager) adjustQuota(
+	ctx context.Context, reports map[group.MemberID]Report,
+) {
+	table, current := m.store().MemberTable(), m.store().Autopilot().QuotaBytes
+	limits, follows := make(map[group.MemberID]Quota), false
+	allowed := make(map[group.MemberID]Quota)
+	usage := Usage{
+		QuotaBytes: cmp.Or(current, space.DefaultQuotaBytes), SizeBytes: m.store().SizeBytes(),
+		HistoryBytes: m.store().HistoryBytes(),
+	}
+	for _, row := range table.Rows {
+		if r, ok := reports[row.ID]; ok {
+			limits[row.ID] = QuotaFor(row.Name, r)
+			allowed[row.ID] = limits[row.ID].allowing(usage, r.FreeBytes)
+			follows = follows || r.AutoQuota
+		}
+	}
+	if !follows {
+		m.setOutgrown(nil)
+		return
+	}
+	quota, changed := NextQuota(table.Config, allowed, current)
+	planned, _ := NextQuota(table.Config, limits, current)
+	var small []group.MemberID
+	var outgrown []string
+	for id, limit := range limits {
+		if !limit.Below(planned.Bytes) {
+			continue
+		}
+		if limit.Bytes < usage.SizeBytes {
+			outgrown = append(outgrown, limit.Reason)
+		}
+		if small = append(small, id); !slices.Contains(m.tooSmall, id) {
+			m.cfg.Logger.Warn("autopilot: a member is too small for the quota, and may stop as "+
+				"the database grows; free up or add resources", "reason", limit.Reason,
+				"quota-bytes", quota.Bytes)
+		}
+	}
+	slices.Sort(outgrown)
+	m.setOutgrown(outgrown)
+	if m.tooSmall = small; changed {
+		_ = m.act(ctx, &pb.InternalRaftRequest{}, command.Autopilot{ // the next review retries
+			QuotaBytes: quota.Bytes,
+			Action: command.NewAction(command.ActionQuota, time.Now(),
+				"set the quota to "+terminal.Size(quota.Bytes), quota.Reason),
+		})
+	}
+}
+
+func (m *spaceManager) setOutgrown(limits []string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.outgrown = limits
+}
+
+// disarm clears the NOSPACE alarms once every member has space, and the CORRUPT alarms of members
+// that have left the cluster.
+func (m *spaceManager) disarm(ctx context.Context, reports map[group.MemberID]Report) {
+	usage := m.usage(0)
+	for _, r := range reports {
+		if r.QuotaBytes > 0 && (usage.QuotaBytes < 0 || r.QuotaBytes < usage.QuotaBytes) {
+			usage.QuotaBytes = r.QuotaBytes
+		}
+	}
+	full := len(m.store().Alarms(pb.AlarmType_NOSPACE)) > 0
+	if keepBytes, due := usage.Compaction(); full && due { // another member has a lower quota
+		// After an error, the next review retries.
+		_, _ = m.compactKeeping(ctx, keepBytes, math.MaxInt64, usage.String())
+	}
+	settled := m.hadSpace && usage.HasSpace()
+	m.hadSpace = full && usage.HasSpace()
+	for _, a := range m.store().Alarms(pb.AlarmType_NONE) {
+		id, reason := group.MemberID(a.MemberID), ""
+		switch {
+		case a.Alarm == pb.AlarmType_NOSPACE && settled:
+			reason = usage.String()
+		case a.Alarm == pb.AlarmType_CORRUPT && m.store().MemberTable().Removed(id):
+			reason = "the member is no longer in the cluster"
+		default:
+			continue
+		}
+		_ = m.act(ctx, &pb.InternalRaftRequest{Alarm: &pb.AlarmRequest{ // the next review retries
+			Action: pb.AlarmRequest_DEACTIVATE, Alarm: a.Alarm, MemberID: a.MemberID,
+		}}, command.Autopilot{Action: command.NewAction(command.ActionDisarm, time.Now(),
+			fmt.Sprintf("cleared the %s alarm of member %s", a.Alarm, id), reason)})
+	}
+}

@@ -1,0 +1,77 @@
+package autopilot
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// View is the status of autopilot.
+type View struct {
+	// Enabled is set if the responding member runs with --autopilot. Autopilot is Active once the
+	// cluster has reached feature level 1.
+	Enabled bool `json:"enabled"`
+	Active  bool `json:"active"`
+	// QuotaBytes is the automatic quota, or 0 if there is none.
+	QuotaBytes int64 `json:"quota_bytes"`
+	// Actions lists the latest actions of all members, oldest first.
+	Actions []store.JournalEntry `json:"actions"`
+	Blocked []BlockedRepair      `json:"blocked"`
+}
+
+// BlockedRepair is a member that needs to be replaced, and the reason why autopilot is waiting.
+type BlockedRepair struct {
+	Name   string `json:"name"`
+	Reason string `json:"reason"`
+}
+
+// View returns nil if autopilot is off and has never acted.
+func (p *Pilot) View() *View {
+	state := p.store().Autopilot()
+	if !p.enabled() && len(state.Journal) == 0 {
+		return nil
+	}
+	v := &View{
+		Enabled: p.enabled(), Active: p.Active(), QuotaBytes: state.QuotaBytes,
+		Actions: append([]store.JournalEntry{}, state.Journal...), Blocked: []BlockedRepair{},
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, name := range slices.Sorted(maps.Keys(p.blocked)) {
+		v.Blocked = append(v.Blocked, BlockedRepair{name, p.blocked[name]})
+	}
+	return v
+}
+
+// Observe reports what autopilot cannot repair. Followers leave that to their leader.
+func (p *Pilot) Observe(leader group.MemberID) (all []health.Observation) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if leader == 0 || leader == p.cfg.ID {
+		for _, name := range slices.Sorted(maps.Keys(p.blocked)) {
+			all = append(all, health.Observation{
+				Code: health.RepairBlocked, Detail: fmt.Sprintf("%s (%s)", name, p.blocked[name]),
+			})
+		}
+	}
+	if leader == p.cfg.ID {
+		for _, limit := range p.outgrown {
+			all = append(all, health.Observation{Code: health.Outgrown, Detail: limit})
+		}
+	}
+	return all
+}
+
+// Counts returns the number of autopilot's actions in the cluster by kind, and the number of
+// repairs that are blocked.
+func (p *Pilot) Counts() (counts map[command.ActionKind]uint64, blocked int) {
+	counts = p.store().Autopilot().Counts
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return counts, len(p.blocked)
+}

@@ -1,0 +1,160 @@
+package migration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/feature/migration/etcdapply"
+	"github.com/kvorum/kvorum/internal/feature/migration/etcdpeer"
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/raft/engine"
+	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// etcdFollower is the state of a member that started as a member of an etcd cluster.
+type etcdFollower struct {
+	*Engine
+	peers etcdPeers
+	// core is the follower. It can be queried after it has stopped.
+	core *Follower
+	// replica is valid once switched is closed.
+	replica *replica.Member
+}
+
+// followerAdapter adapts an Follower to FollowerEngine.
+type followerAdapter struct{ *Follower }
+
+func (f followerAdapter) Submit(
+	req *pb.InternalRaftRequest, term group.Term,
+) (engine.Proposal, error) {
+	p, err := f.ProposeAsLeader(term, req)
+	if err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+// Follow starts the member in etcd's protocol, and returns the engine that the server must use. It
+// sets cfg.Native, and takes ownership of cfg.Client, cfg.Store and the peer listeners. It must be
+// called before Start.
+//
+// The peer listeners serve only etcdpeer.NativeProbe until the cutover begins. A member that cuts
+// over first then waits in its handshake, and is connected as soon as this member follows.
+func (m *Migrator) Follow(cfg FollowerConfig, listeners []net.Listener) (*Engine, error) {
+	cfg.Native, listeners = etcdpeer.NewNativeProbe(cfg.Client, uint64(cfg.ID), listeners)
+	release := func() error {
+		cfg.Client.Close()
+		for _, l := range listeners {
+			_ = l.Close()
+		}
+		return cfg.Store.Close()
+	}
+	f, err := OpenFollower(cfg)
+	if err != nil {
+		cfg.Native.Close()
+		return nil, errors.Join(err, release())
+	}
+	m.etcd = &etcdFollower{
+		core: f, peers: etcdPeers{member: m.member, client: cfg.Client, transport: f.Transport()},
+	}
+	m.etcd.Engine = NewEngine(EngineConfig{
+		Follower: followerAdapter{f}, Etcd: m.etcd.peers, Operations: m, Release: release,
+		CutOver: func() (*NativeEngine, error) {
+			cfg.Client.Close()
+			r, t, err := m.cfg.OpenReplica(listeners)
+			m.etcd.replica = r
+			return &NativeEngine{Engine: engine.Replica{Member: r}, Peers: t, PeerStatuses: t}, err
+		},
+	})
+	return m.etcd.Engine, nil
+}
+
+// electAfterCutover starts the first election in Kvorum's protocol without waiting for an election
+// timeout, and returns when it has succeeded or timed out.
+func (m *Migrator) electAfterCutover(ctx context.Context) {
+	m.etcd.core.Elect(ctx, m.etcd.replica)
+	m.etcd.elected.Store(true)
+}
+
+// following reports whether the member still uses etcd's protocol, or is about to open its replica.
+func (m *Migrator) following() bool { return m.etcd != nil && m.etcd.native.Load() == nil }
+
+// AwaitSafeToPublish waits until no member can panic on the entry that publishes this one. etcd 3.4
+// would, so its data is served only after the cutover. It returns false if ctx is done first.
+func (m *Migrator) AwaitSafeToPublish(ctx context.Context) bool {
+	if !m.following() {
+		return true
+	}
+	if _, decided := m.cfg.Store.ClusterVersion(); !decided {
+		select {
+		case <-m.etcd.Ready():
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return !etcdapply.PredatesFollowing(m.member.ClusterVersion()) || m.etcd.AwaitCutover(ctx)
+}
+
+// Defragment passes a defragmentation on to the database that a rollback would use.
+func (m *Migrator) Defragment(ctx context.Context) error {
+	if !m.following() {
+		return nil
+	}
+	if err := m.etcd.core.Defragment(ctx); err != nil && !errors.Is(err, ErrCutOver) {
+		return fmt.Errorf("failed to defragment etcd's database, which a rollback uses: %w", err)
+	}
+	return nil
+}
+
+// HashKV returns the response of an etcd member to HashKV, so that tools that compare the members
+// of a mixed cluster report only real differences. After the cutover it returns nil, nil.
+func (m *Migrator) HashKV(ctx context.Context, rev int64) (*pb.HashKVResponse, error) {
+	if !m.following() {
+		return nil, nil
+	}
+	// The cutover may move etcd's database away while it is being read.
+	resp, err := m.hashAsEtcd(ctx, rev)
+	if err != nil && m.etcd.core.Marker().CutOver && m.etcd.AwaitCutover(ctx) {
+		return nil, nil
+	}
+	return resp, err
+}
+
+func (m *Migrator) hashAsEtcd(ctx context.Context, rev int64) (_ *pb.HashKVResponse, err error) {
+	began := time.Now()
+	view, err := m.cfg.Store.Export()
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, view.Close()) }()
+	newest, err := view.Revision()
+	state := Snapshot(ctx, view, "", "")
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("failed to read the current revision: %w", err)
+	case rev > 0 && rev < state.Compacted:
+		return nil, mvcc.ErrCompacted
+	case rev > newest:
+		return nil, mvcc.ErrFutureRev
+	case rev == 0:
+		rev = newest
+	}
+	if state, err = m.etcd.core.ForEtcd(state); err != nil {
+		return nil, err
+	}
+	hash, err := state.HashKV(rev)
+	if err != nil {
+		return nil, err
+	}
+	m.cfg.Hashed(time.Since(began))
+	return &pb.HashKVResponse{
+		Header: m.member.FillHeader(&pb.ResponseHeader{Revision: newest}),
+		Hash:   hash, CompactRevision: state.Compacted, HashRevision: rev,
+	}, nil
+}

@@ -1,0 +1,12 @@
+package migration
+
+import (
+	"testing"
+
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
+)
+
+func TestMain(m *testing.M) {
+	testrun.CollectLess()
+	m.Run()
+}

@@ -1,0 +1,106 @@
+package admission
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member/traffic"
+)
+
+// A prefix quota limits only the current keys. The history of a tenant that rewrites its keys could
+// still fill the database, which stops the writes of all tenants. The last tenth of the storage
+// quota is therefore closed to prefixes that have more than their share of history. Like the
+// storage quota, this is checked before a write is proposed.
+
+const (
+	// historySamples is the number of revisions from which the history of a prefix is estimated,
+	// and historyInterval how long the estimate is used.
+	historySamples  = 4096
+	historyInterval = 100 * time.Millisecond
+)
+
+var errHistoryShare = fmt.Errorf("%w: the database is nearly full, largely with old revisions of "+
+	"keys under that prefix: compact the history, and write less often", store.ErrQuotaExceeded)
+
+// history caches the prefixes that exceed their share.
+type history struct {
+	mu        sync.Mutex
+	exceeded  []string
+	estimated time.Time
+	warning   warning
+}
+
+func (c *Cluster) admitHistory(t *Ticket) error {
+	if t.Kind != Write {
+		return nil
+	}
+	s, quota := c.member.Store(), c.member.Quota()
+	if quota > 0 && s.SizeBytes() >= quota/10*9 && command.Cost(t.Message) > 0 &&
+		!c.member.Compacts() && len(s.Quotas()) > 0 {
+		return ErrWait
+	}
+	return nil
+}
+
+// checkHistory rejects a write that puts a key under a prefix that exceeds its share. The steps of
+// a deletion in Kubernetes, which any client can forge, may use half of the last tenth.
+func (c *Cluster) checkHistory(ctx context.Context, t *Ticket) (err error) {
+	if err := c.member.Authorize(ctx, *t.Caller, t.Message); err != nil {
+		return err
+	}
+	exceeded := c.prefixesOverShare()
+	allowsDeletion := c.member.Store().SizeBytes() < c.member.Quota()/20*19
+	traffic.Walk(t.Message, nil, func(op, _ any) {
+		if put, ok := op.(*pb.PutRequest); ok && slices.ContainsFunc(exceeded, func(p string) bool {
+			return strings.HasPrefix(string(put.Key), p)
+		}) && !(allowsDeletion && store.MayPrepareDeletion(put.Value)) {
+			err = errHistoryShare
+		}
+	})
+	return err
+}
+
+// prefixesOverShare returns the prefixes whose history exceeds both their own limit and an equal
+// share of the storage quota. The keys without a quota count as one more tenant. The history under
+// nested quotas belongs to the innermost one.
+func (c *Cluster) prefixesOverShare() []string {
+	h := &c.history
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if time.Since(h.estimated) < historyInterval {
+		return h.exceeded
+	}
+	quotas := c.member.Store().Quotas()
+	keys, bytesEach, err := c.member.Store().SampleHistory(historySamples)
+	if h.estimated = time.Now(); err != nil {
+		c.member.Logger.Warn("failed to sample the history; using the previous estimate",
+			"error", err)
+		return h.exceeded
+	}
+	h.exceeded = nil
+	slices.Sort(keys)
+	for _, q := range slices.Backward(quotas) { // a nested prefix sorts after its parent
+		from, _ := slices.BinarySearch(keys, q.Prefix)
+		to := from
+		for to < len(keys) && strings.HasPrefix(keys[to], q.Prefix) {
+			to++
+		}
+		keys = slices.Delete(keys, from, to)
+		if int64(to-from)*bytesEach > max(q.MaxBytes, c.member.Quota()/int64(len(quotas)+1)) {
+			h.exceeded = append(h.exceeded, q.Prefix)
+		}
+	}
+	if len(h.exceeded) > 0 && h.warning.isDue() {
+		c.member.Logger.Warn("database is nearly full; rejecting writes under the prefixes with "+
+			"the most history", "prefixes", h.exceeded, "advice", "compact the history")
+	}
+	return h.exceeded
+}

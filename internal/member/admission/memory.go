@@ -1,0 +1,113 @@
+package admission
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/member/traffic"
+	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/retry"
+)
+
+// Errors for writes that the memory budget cannot take. Such a write was not applied.
+var (
+	// ErrOutOfMemory is returned for a write that adds data while the budget is nearly used up.
+	ErrOutOfMemory = errors.New("memory budget exceeded; nothing was written: delete keys and " +
+		"compact the history, or raise --memory-budget")
+	// ErrDeleteTooLarge is returned for a delete that would exceed the budget. A deleted key needs
+	// more memory than before until the history is compacted.
+	ErrDeleteTooLarge = errors.New("too many keys to delete at once within the memory budget; " +
+		"nothing was deleted: delete smaller ranges, and compact the history after each")
+)
+
+// kubernetesCompactionKey is the key that the Kubernetes API server writes before each compaction.
+const kubernetesCompactionKey = "compact_rev_key"
+
+// writePressure returns the stage that applies to the cluster's writes.
+func (c *Cluster) writePressure() Pressure {
+	if c.spared.Load() {
+		return min(c.Pressure(), Shrinking)
+	}
+	return c.Pressure()
+}
+
+// admitGrowth applies the memory pressure to a write, unless the write helps to free memory.
+func (c *Cluster) admitGrowth(t *Ticket) error {
+	if t.Kind != Write || c.writePressure() < Throttling {
+		return nil
+	}
+	if growthBytes(t) == 0 {
+		return nil
+	}
+	return ErrWait
+}
+
+// growthBytes returns what a write may add to the database, or 0 if it helps to free space.
+func growthBytes(t *Ticket) int64 {
+	txn, _ := t.Message.(*pb.TxnRequest)
+	cost := command.Cost(t.Message)
+	if cost <= budget.SmallBytes && putsOnlyCompactionKey(txn) {
+		return 0
+	}
+	return cost
+}
+
+func putsOnlyCompactionKey(txn *pb.TxnRequest) bool {
+	ops := txn.GetSuccess()
+	return len(ops) == 1 && string(ops[0].GetRequestPut().GetKey()) == kubernetesCompactionKey &&
+		command.Cost(&pb.TxnRequest{Failure: txn.Failure}) == 0
+}
+
+func (c *Cluster) awaitGrowth(ctx context.Context, t *Ticket) error {
+	if err := c.member.Authorize(ctx, *t.Caller, t.Message); err != nil {
+		return err
+	}
+	if c.writePressure() == Throttling {
+		if c.delayedWrites.Add(1); !retry.For(ctx, time.Duration(c.writeDelay.Load())) {
+			return context.Cause(ctx)
+		}
+	}
+	if c.writePressure() == Rejecting {
+		c.rejectedWrites.Add(1)
+		return ErrOutOfMemory
+	}
+	return nil
+}
+
+func (c *Cluster) admitDelete(t *Ticket) error {
+	if t.Kind == Write && t.Scan && c.Limits().TotalBytes != 0 && len(rangeDeletes(t)) > 0 {
+		return ErrWait
+	}
+	return nil
+}
+
+// checkDelete counts the keys that a write may delete.
+func (c *Cluster) checkDelete(ctx context.Context, t *Ticket) error {
+	if err := c.member.Authorize(ctx, *t.Caller, t.Message); err != nil {
+		return err
+	}
+	var keys int64
+	for _, del := range rangeDeletes(t) {
+		resp, err := c.member.Store().Range(ctx,
+			&pb.RangeRequest{Key: del.Key, RangeEnd: del.RangeEnd, CountOnly: true})
+		if err != nil {
+			return err
+		}
+		keys += resp.Count
+	}
+	return c.reserveDelete(keys, c.member.Hub().Recording())
+}
+
+// rangeDeletes returns the deletes of key ranges in a request, from both branches of a transaction.
+func rangeDeletes(t *Ticket) (all []*pb.DeleteRangeRequest) {
+	traffic.Walk(t.Message, nil, func(op, _ any) {
+		if del, ok := op.(*pb.DeleteRangeRequest); ok && len(del.RangeEnd) > 0 {
+			all = append(all, del)
+		}
+	})
+	return all
+}

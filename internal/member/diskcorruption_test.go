@@ -1,0 +1,179 @@
+package member
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+)
+
+// files returns the content of all files below dir.
+func files(t *testing.T, fs vfs.FS, dir string, into map[string][]byte) map[string][]byte {
+	t.Helper()
+	names, err := fs.List(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range names {
+		path := fs.PathJoin(dir, name)
+		info, err := fs.Stat(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if info.IsDir() {
+			files(t, fs, path, into)
+			continue
+		}
+		f, err := fs.Open(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		content, err := io.ReadAll(f)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = f.Close()
+		into[path] = content
+	}
+	return into
+}
+
+func diskOf(t *testing.T, content map[string][]byte) *vfs.MemFS {
+	t.Helper()
+	fs := vfs.NewMem()
+	for path, b := range content {
+		if err := fs.MkdirAll(fs.PathDir(path), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		writeFile(t, fs, path, string(b))
+	}
+	return fs
+}
+
+func writeFile(t *testing.T, fs vfs.FS, path, text string) {
+	t.Helper()
+	f, err := fs.Create(path, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := f.Write([]byte(text)); err != nil {
+		t.Fatal(err)
+	}
+	if err := f.Close(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+const corruptionKeys = 60
+
+func value(i int) string { return strings.Repeat(fmt.Sprintf("value %d ", i), 20) }
+
+// TestCorruptFiles flips bits in and truncates every file of a data directory. The member must
+// either start with all acknowledged writes, or fail with an error that names the file.
+func TestCorruptFiles(t *testing.T) {
+	t.Parallel()
+	config := func(fs vfs.FS) Config { return Config{DataDir: "data", FS: fs, Limits: smallLog} }
+	fs := vfs.NewMem()
+	s, err := Open(config(fs))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := range corruptionKeys {
+		if _, err := s.Keys.Put(t.Context(), &pb.PutRequest{
+			Key: fmt.Appendf(nil, "k%03d", i), Value: []byte(value(i)),
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	whole := files(t, fs, "data", make(map[string][]byte))
+	if got := startAndRead(t, config(diskOf(t, whole))); got != nil {
+		t.Fatalf("the intact copy: %v", got)
+	}
+	refused, started := 0, 0
+	for path, content := range whole {
+		for _, at := range []int{0, len(content) / 3, len(content) / 2, len(content) - 1} {
+			if at < 0 || at >= len(content) {
+				continue
+			}
+			for _, damage := range []string{"flip", "cut"} {
+				b := append([]byte(nil), content...)
+				if damage == "flip" {
+					b[at] ^= 0x55
+				} else {
+					b = b[:at]
+				}
+				damaged := make(map[string][]byte, len(whole))
+				for p, c := range whole {
+					damaged[p] = c
+				}
+				damaged[path] = b
+				err := startAndRead(t, config(diskOf(t, damaged)))
+				switch {
+				case err == nil:
+					started++
+				case strings.Contains(err.Error(), "lost"):
+					t.Errorf("%s of %s at %d: %v", damage, path, at, err)
+				default:
+					refused++
+					if !strings.Contains(err.Error(), "data") ||
+						strings.Contains(err.Error(), "\n") {
+						t.Errorf("%s of %s at %d: the error lacks the path or has several lines: "+
+							"%v", damage, path, at, err)
+					}
+				}
+			}
+		}
+	}
+	if refused == 0 || started == 0 {
+		t.Errorf("%d rejected, %d started: want both outcomes", refused, started)
+	}
+	t.Logf("%d rejected, %d started with all data", refused, started)
+}
+
+// startAndRead starts a member and reads all keys. It returns the startup error, or an error that
+// starts with "lost" if data is missing.
+func startAndRead(t *testing.T, cfg Config) (err error) {
+	t.Helper()
+	fatal := make(chan error, 1)
+	// A real process would exit here. Pebble keeps retrying, so this must not block.
+	cfg.Store.Fatal = func(err error) {
+		select {
+		case fatal <- err:
+		default:
+		}
+	}
+	s, err := Open(cfg)
+	defer func() {
+		select {
+		case err = <-fatal:
+		default:
+		}
+	}()
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	resp, err := s.Keys.Range(ctx, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})
+	if err != nil {
+		return err
+	}
+	if len(resp.Kvs) != corruptionKeys {
+		return fmt.Errorf("lost: %d of %d keys", len(resp.Kvs), corruptionKeys)
+	}
+	for i, kv := range resp.Kvs {
+		if string(kv.Value) != value(i) {
+			return fmt.Errorf("lost: key %q has another value", kv.Key)
+		}
+	}
+	return nil
+}

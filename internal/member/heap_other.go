@@ -1,0 +1,5 @@
+//go:build !linux
+
+package member
+
+func growInHugePages(int) (done func()) { return func() {} }

@@ -1,0 +1,134 @@
+package maintenance
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member/admission"
+	"github.com/kvorum/kvorum/internal/member/local"
+	"github.com/kvorum/kvorum/internal/member/request"
+	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
+)
+
+// Snapshots streams backups to clients. Its methods are safe for concurrent use.
+type Snapshots struct {
+	Local     *local.Member
+	Auth      *request.Guard
+	Admission *admission.Cluster
+	Store     Store
+	// Supported is the etcd version of a snapshot, unless KeptVersions returns that of an older
+	// etcd.
+	Supported    store.Version
+	KeptVersions func() (cluster, storage string, ok bool)
+	// EtcdRelease returns the value of etcdsnap.Features.EtcdRelease.
+	EtcdRelease func() string
+	// Convert is migration.Snapshot. The caller passes it so that this package does not link the
+	// migration.
+	Convert func(ctx context.Context, view *store.Export, cluster, storage string) etcdsnap.State
+	// Revocations is member.Hooks.RevocationLists.
+	Revocations func() [][]byte
+	// Hosted is nil in a logical cluster. It is like member.Hosted.Member.
+	Hosted func(cluster uint64) (member *Snapshots, authorize func(authenticated bool) error)
+}
+
+// Snapshot streams a consistent copy of this member's database in etcd's snapshot format, followed
+// by its SHA-256. It does not block writes and creates no temporary files. It waits while too
+// many downloads are in progress; see admission.Cluster.BeginDownload.
+// send must not retain a response's Blob.
+func (s *Snapshots) Snapshot(
+	ctx context.Context, send func(*pb.SnapshotResponse) error,
+) (err error) {
+	var arguments []any
+	logical := metadata.ValueFromIncomingContext(ctx, SnapshotClusterKey)
+	if len(logical) > 0 {
+		arguments = []any{"cluster", logical[0]}
+	}
+	end, err := s.Auth.Audit.Begin(ctx, "Snapshot", arguments...)
+	if err != nil {
+		return err
+	}
+	defer end(&err)
+	access := s.Auth.NewStreamAccess(ctx)
+	if err := access.Allow((*auth.State).RequireAdmin); err != nil {
+		return err
+	}
+	download, err := s.Admission.BeginDownload(ctx)
+	if err != nil {
+		return err
+	}
+	defer download.End()
+	checked := func(piece *pb.SnapshotResponse) error {
+		if err := access.Recheck((*auth.State).RequireAdmin); err != nil {
+			return err
+		}
+		return download.Send(func() error { return send(piece) })
+	}
+	if len(logical) > 0 {
+		return s.logicalSnapshot(ctx, logical[0], checked)
+	}
+	return s.ownSnapshot(ctx, checked)
+}
+
+// ownSnapshot streams this member's database. It performs no authorization.
+func (s *Snapshots) ownSnapshot(ctx context.Context, send snapshotSender) error {
+	unconfirmed := s.Local.Status().Unconfirmed // first, because the number only falls
+	marked := func(piece *pb.SnapshotResponse) error {
+		setUnconfirmed(piece, unconfirmed)
+		return send(piece)
+	}
+	view, err := s.Store.Export()
+	if err != nil {
+		return err
+	}
+	// A database from before this member was added is empty or incomplete, not merely stale.
+	if !view.Position().Config.Contains(s.Local.ID()) {
+		return errors.Join(local.ErrJoining, view.Close())
+	}
+	return errors.Join(s.sendSnapshot(ctx, view, marked), view.Close())
+}
+
+func (s *Snapshots) sendSnapshot(
+	ctx context.Context, view *store.Export, send func(*pb.SnapshotResponse) error,
+) error {
+	started := time.Now()
+	cluster, storage, kept := s.KeptVersions()
+	if !kept {
+		cluster, storage = s.Supported.MajorMinor().String(), local.StorageVersion
+	}
+	state := s.Convert(ctx, view, cluster, storage)
+	state.Features.Cluster = s.Local.ClusterID()
+	state.Features.EtcdRelease = s.EtcdRelease()
+	if s.Revocations != nil { // they include the replicated ones, and need no quorum
+		state.Features.Revocations = s.Revocations()
+	}
+	if w := s.Local.MemberTable().Witness; w != nil && w.ID != 0 {
+		state.Features.Witness = &etcdsnap.Witness{ID: uint64(w.ID)}
+		if !s.Local.IsLogical() { // a tenant must not see the operator's storage
+			state.Features.Witness.Location = w.Location
+		}
+	}
+	w, err := etcdsnap.Prepare(state)
+	if err != nil {
+		return err
+	}
+	log := s.Local.Logger.With("index", view.Position().Index, "size-bytes", w.SizeBytes())
+	log.Info("sending database snapshot to client")
+	err = w.Stream(func(piece []byte, remainingBytes int64) error {
+		return send(&pb.SnapshotResponse{
+			Blob: piece, RemainingBytes: uint64(remainingBytes), Version: storage,
+		})
+	})
+	if err != nil {
+		log.Warn("failed to send database snapshot to client", "error", err)
+		return err
+	}
+	log.Info("saved snapshot", "took", time.Since(started).String())
+	s.Local.Observer.SnapshotSent(time.Since(started))
+	return nil
+}

@@ -1,0 +1,110 @@
+package monitor
+
+import (
+	"context"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/feature/autopilot"
+	"github.com/kvorum/kvorum/internal/feature/backup"
+	"github.com/kvorum/kvorum/internal/feature/shares"
+	"github.com/kvorum/kvorum/internal/feature/witness"
+	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/kv/watch"
+	"github.com/kvorum/kvorum/internal/member/admission"
+	"github.com/kvorum/kvorum/internal/member/audit"
+	"github.com/kvorum/kvorum/internal/member/handshake"
+	"github.com/kvorum/kvorum/internal/member/integrity"
+	"github.com/kvorum/kvorum/internal/member/lessor"
+	"github.com/kvorum/kvorum/internal/member/local"
+	"github.com/kvorum/kvorum/internal/member/supervisor"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// Store is the part of store.Store that this package uses.
+type Store interface {
+	Auth() *auth.State
+	Catalog() store.Catalog
+	CheckFiles() error
+	ClusterVersion() (store.Version, bool)
+	CompactRevision() int64
+	Counts() mvcc.Counts
+	Damage() store.Damage
+	Downgrade() store.Downgrade
+	Keys() int
+	LeaseCount() int
+	PhysicalBytes() int64
+	Position() group.Position
+	Quotas() []store.Quota
+	Readers() int
+	SizeBytes() int64
+}
+
+// Sources are the parts of a member on which this package reports.
+type Sources struct {
+	Local     *local.Member
+	Store     Store
+	Admission *admission.Cluster
+	Audit     *audit.Auditor   // nil if there is no audit log
+	Archiver  *backup.Archiver // nil if no archive is configured
+	Autopilot *autopilot.Pilot
+	Histories *handshake.Histories
+	Integrity *integrity.Monitor
+	Witness   *witness.Manager
+	Shares    *shares.Guard // nil without --kubernetes-shares
+	Migration interface {
+		Phase() string
+		Status() (memberspb.Migration, bool)
+	}
+	Quota         func() int64
+	LeaseCounts   func() lessor.Counts
+	WatchCounts   func() watch.Counts
+	RequestCounts func() (txns, failed uint64)
+
+	// Supported is the member's etcd API version. The other fields are those of member.Config.
+	Supported                    store.Version
+	FS                           vfs.FS
+	DataDir, Version             string
+	ForceNewCluster, HoldUpgrade bool
+	LeaderPriority               uint32
+}
+
+// KubernetesResources returns the space of each Kubernetes resource, and the storage quota.
+func (s *Sources) KubernetesResources() (_ []shares.Resource, quotaBytes int64) {
+	return s.Shares.Resources(), s.Quota()
+}
+
+// features returns the cluster's feature level and this member's support for higher ones.
+func (s *Sources) features() memberspb.Features {
+	return memberspb.Features{
+		Level: s.Local.FeatureLevel(), Supported: store.MaxFeatureLevel, Hold: s.HoldUpgrade,
+	}
+}
+
+func (s *Sources) disconnected() (ids []uint64) {
+	for _, p := range s.Local.PeerStatuses() {
+		if !p.Active() && s.Local.Etcd() == nil {
+			ids = append(ids, uint64(p.ID))
+		}
+	}
+	return ids
+}
+
+// logicalSampleInterval replaces pingInterval in a logical cluster. A machine can have hundreds of
+// them, and the root's member samples the same disk and network.
+const logicalSampleInterval = time.Minute
+
+// goSampling runs a periodic measurement of the machine.
+func (s *Sources) goSampling(tasks *supervisor.Supervisor, task supervisor.Task) {
+	var last time.Time
+	tasks.GoEvery(pingInterval, func(ctx context.Context) {
+		if !s.Local.IsLogical() || time.Since(last) >= logicalSampleInterval {
+			last = time.Now()
+			task(ctx)
+		}
+	})
+}

@@ -1,0 +1,99 @@
+package monitor
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/member/traffic"
+)
+
+// topReport is the kind of report that holds a traffic.Report.
+const topReport = "top"
+
+// Top lists the busiest clients, users and prefixes of the cluster.
+type Top struct {
+	traffic.Report
+	// Restricted is set if the caller lacks the root role. The lists then hold only the caller's
+	// own traffic and the prefixes that the caller may read, and the timeline is empty.
+	Restricted bool `json:"restricted"`
+	// Members names the members whose traffic is included, and Missing lists the others.
+	Members []string        `json:"members"`
+	Missing []MissingMember `json:"missing"`
+}
+
+// MissingMember is a member that did not report its traffic.
+type MissingMember struct {
+	Member string `json:"member"`
+	Error  string `json:"error"`
+}
+
+// topQuery is the time range of a topReport.
+type topQuery struct{ From, To time.Time }
+
+// Top returns up to limit rows of each list for a time range, summed over all members. It needs no
+// quorum.
+func (s *Service) Top(ctx context.Context, from, to time.Time, limit int) (Top, error) {
+	table, caller, access, err := s.Auth.Identify(ctx)
+	if err != nil {
+		return Top{}, err
+	}
+	if err := table.RequireUser(caller); err != nil {
+		s.Auth.Audit.RecordDenial(ctx, err)
+		return Top{}, err
+	}
+	top := Top{Members: []string{}, Missing: []MissingMember{}}
+	top.From, top.To = traffic.Window(time.Now(), from, to)
+	top.Merge(traffic.Report{})
+	query, _ := json.Marshal(topQuery{top.From, top.To}) // fails only after the year 9999
+	for _, r := range s.Reports.CollectReports(ctx, topReport, query) {
+		var report traffic.Report
+		if r.Err == nil {
+			r.Err = json.Unmarshal(r.Data, &report)
+		}
+		name := cmp.Or(r.Name, r.ID.String())
+		if r.Err != nil {
+			top.Missing = append(top.Missing, MissingMember{name, r.Err.Error()})
+			continue
+		}
+		top.Members = append(top.Members, name)
+		top.Merge(report)
+	}
+	if table.RequireAdmin(caller) != nil {
+		top.restrict(table, caller)
+	}
+	top.Trim(limit)
+	return top, access.Validate()
+}
+
+// restrict removes what a caller without the root role must not see.
+func (t *Top) restrict(table *auth.State, caller auth.Identity) {
+	t.Restricted, t.Timeline = true, []traffic.Point{}
+	t.Clients = slices.DeleteFunc(t.Clients, func(c traffic.Client) bool {
+		return c.User != caller.User
+	})
+	t.Users = slices.DeleteFunc(t.Users, func(u traffic.User) bool { return u.User != caller.User })
+	t.Prefixes = slices.DeleteFunc(t.Prefixes, func(p traffic.Prefix) bool {
+		key, end := mvcc.PrefixRange(string(p.Prefix))
+		return table.ReadKeys(caller, key, end) != nil
+	})
+}
+
+// LocalTop returns this member's own traffic in a time range. It performs no authorization.
+func (s *Service) LocalTop(from, to time.Time) traffic.Report {
+	now := time.Now()
+	from, to = traffic.Window(now, from, to)
+	return s.Traffic.Report(now, from, to)
+}
+
+func (s *Service) reportTop(query []byte) (any, error) {
+	var q topQuery
+	if err := json.Unmarshal(query, &q); err != nil {
+		return nil, err
+	}
+	return s.LocalTop(q.From, q.To), nil
+}

@@ -1,0 +1,130 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/member/snapshotrate"
+	"github.com/kvorum/kvorum/internal/raft/engine"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/dnscache"
+	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/raftlog"
+	"github.com/kvorum/kvorum/replica/transport"
+)
+
+// openEngine starts the member in Kvorum's protocol, and completes the identity of its directory.
+func (s *Server) openEngine(have datadir.Identity, fresh bool, alone *replica.Alone) error {
+	m, t, err := s.openReplica(s.cfg.PeerListeners, fresh, alone)
+	if err != nil {
+		return adviseSalvage(err)
+	}
+	s.Local.Engine, s.Local.Peers, s.Local.Transport = engine.Replica{Member: m}, t, t
+	if fresh { // the Raft log has only now been created
+		if err := s.renewPair(&have); err != nil {
+			return errors.Join(err, m.Close())
+		}
+	}
+	if !have.Complete || alone != nil {
+		have.Complete = true
+		if alone != nil {
+			s.Witness.Fence()
+			have.ForceNew = datadir.ForceNewDone
+		}
+		if err := s.dir.Write(have); err != nil {
+			return errors.Join(err, m.Close())
+		}
+	}
+	return nil
+}
+
+// adviseSalvage completes the error of a corrupt Raft log, whose advice assumes that peers exist.
+func adviseSalvage(err error) error {
+	if !errors.Is(err, raftlog.ErrDamaged) {
+		return err
+	}
+	return fmt.Errorf(`%w; if this is the only copy, run "kvorum recover --salvage" instead`, err)
+}
+
+// openReplica opens the transport and the replica. create allows a new Raft log. If alone is not
+// nil, the replica first becomes the only member.
+func (s *Server) openReplica(
+	listeners []net.Listener, create bool, alone *replica.Alone,
+) (*replica.Member, *transport.GRPC, error) {
+	peering := Logical{Dial: func(ctx context.Context, address string) (net.Conn, error) {
+		return dnscache.Dial(ctx, &s.cfg.PeerDialer, "tcp", address)
+	}}
+	if s.cfg.Logical != nil {
+		peering = *s.cfg.Logical
+	}
+	cfg := transport.Config{
+		Self: s.Local.ID(), Cluster: s.Local.ClusterID(), Listeners: listeners,
+		ClientTLS: s.cfg.PeerTLS, WrapTLS: s.cfg.TrackPeerTLS, Logger: s.cfg.Logger,
+		Register: s.registerPeerServices, StateRate: s.pacer.rate, SnapshotBytes: s.pacer.estimate,
+		StateSent: s.Local.Observer.StateSent, StateSends: s.Admission.Limits().SnapshotSends,
+		QueueBytes: int(min(s.Admission.Limits().QueueBytes, transport.DefaultQueueBytes)),
+		Port:       peering.Port, Dial: peering.Dial, IdleTicks: s.cfg.ElectionTicks * 7 / 10,
+	}
+	s.handshaker.Configure(&cfg, s.ownPeerURLs())
+	t := transport.NewGRPC(cfg)
+	s.book.start(t, s.Local.MemberTable())
+	limits := s.cfg.Limits.WithQueueBytes(s.Admission.Limits().QueueBytes)
+	limits.CommandBytes = s.cfg.MaxRequestBytes + requestOverheadBytes
+	limits.WaitTicks = int(s.Local.RequestTimeout() / s.cfg.TickInterval)
+	state := &timedStore{Store: s.store.Store, local: s.Local, meter: s.Monitor.Meter}
+	m, err := replica.Open(replica.Config{
+		ID: s.Local.ID(), Cluster: s.Local.ClusterID(), FS: s.cfg.FS, Dir: s.dir.LogPath(),
+		Create: create, Alone: alone,
+		StateMachine: state, Transport: t, ObserveSync: s.observeSync(),
+		ObserveWrite: s.observeWrite(), ObserveAppend: s.Leases.Lessor.Appended,
+		TickInterval: s.cfg.TickInterval, ElectionTicks: s.cfg.ElectionTicks, HeartbeatTicks: 1,
+		Limits: limits, Logger: s.cfg.Logger,
+		RenameSegments: s.renamesSegments,
+		AwaitSpace:     s.awaitLogSpace,
+		Pipelining:     func() bool { return s.Local.FeatureLevel() >= 1 },
+		Witness:        s.Witness.Store,
+		StallTicks:     s.stallTicks(),
+	})
+	s.Local.SetReplica(m)
+	return m, t, err
+}
+
+// awaitLogSpace implements replica.Config.AwaitSpace. A member of a logical cluster stops instead,
+// and its machine opens it again.
+func (s *Server) awaitLogSpace(cause error) (mustRetry bool) {
+	return s.cfg.Logical == nil && s.Disk.AwaitSpace(cause)
+}
+
+// stallTimeouts is the minimum of stallTicks in election timeouts. An operator who has raised the
+// election timeout expects longer delays.
+const stallTimeouts = 3
+
+// stallTicks returns replica.Config.StallTicks.
+func (s *Server) stallTicks() int {
+	return max(int(health.StallLimit/s.cfg.TickInterval), stallTimeouts*s.cfg.ElectionTicks)
+}
+
+// observeWrite returns the callback for sampled Raft log writes, or nil if there is no Observer.
+func (s *Server) observeWrite() func(time.Duration) {
+	if s.cfg.Observer == nil {
+		return nil
+	}
+	return s.cfg.Observer.LogWritten
+}
+
+// observeSync returns the callback for Raft log syncs.
+func (s *Server) observeSync() func(time.Duration) {
+	observe := s.Local.Observer.LogSynced
+	return func(took time.Duration) {
+		s.Disk.Wrote()
+		s.Monitor.Meter.RecordSync(took)
+		if s.pacer.Observing() {
+			s.pacer.Observe(time.Now(), snapshotrate.LogSync, took)
+		}
+		observe(took)
+	}
+}

@@ -1,0 +1,41 @@
+package request
+
+import (
+	"context"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/member/traffic"
+)
+
+// Stream reads a valid range in ascending key order, and passes it to send in chunks.
+func (p *Pipeline) Stream(
+	ctx context.Context, req *pb.RangeRequest, send func(*pb.RangeStreamResponse) error,
+) (err error) {
+	var sent traffic.Size
+	scan, err := p.BeginScan(ctx, req)
+	defer func() { scan.tracked.count(nil, &sent, err) }()
+	if err != nil {
+		return err
+	}
+	if err := p.local.ReadBarrierAt(ctx, req.Serializable, req.Revision); err != nil {
+		return err
+	}
+	access, check := p.auth.NewStreamAccess(ctx), p.auth.MayExecute(req)
+	if err := p.auth.Audit.AllowRead(ctx, "RangeStream", req.Key, req.RangeEnd, func() error {
+		return access.Allow(check)
+	}); err != nil {
+		return err
+	}
+	return p.cfg.Store.RangeStream(ctx, req, func(resp *pb.RangeStreamResponse) error {
+		if r := resp.GetRangeResponse(); r.GetHeader() != nil {
+			r.Header = p.local.FillHeader(r.Header)
+		}
+		if err := access.Recheck(check); err != nil {
+			return err
+		}
+		sent.Add(traffic.OfResponse(resp.GetRangeResponse()))
+		scan.tracked.Yield()
+		return send(resp)
+	})
+}

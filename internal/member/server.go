@@ -1,0 +1,164 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kvorum/kvorum/internal/feature/autopilot"
+	"github.com/kvorum/kvorum/internal/feature/backup"
+	"github.com/kvorum/kvorum/internal/feature/migration"
+	"github.com/kvorum/kvorum/internal/feature/shares"
+	"github.com/kvorum/kvorum/internal/feature/witness"
+	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member/access"
+	"github.com/kvorum/kvorum/internal/member/admission"
+	"github.com/kvorum/kvorum/internal/member/handshake"
+	"github.com/kvorum/kvorum/internal/member/integrity"
+	"github.com/kvorum/kvorum/internal/member/keys"
+	"github.com/kvorum/kvorum/internal/member/leases"
+	"github.com/kvorum/kvorum/internal/member/local"
+	"github.com/kvorum/kvorum/internal/member/maintenance"
+	"github.com/kvorum/kvorum/internal/member/members"
+	"github.com/kvorum/kvorum/internal/member/monitor"
+	"github.com/kvorum/kvorum/internal/member/peerrpc"
+	"github.com/kvorum/kvorum/internal/member/request"
+	"github.com/kvorum/kvorum/internal/member/space"
+	"github.com/kvorum/kvorum/internal/member/supervisor"
+	"github.com/kvorum/kvorum/internal/member/upgrade"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// ErrRemoved is the stop reason of a member that was removed from its cluster. Open also returns it
+// for such a member. See Server.Err.
+var ErrRemoved = replica.ErrRemoved
+
+// ErrWiped is the stop reason of a member whose data directory is not the one registered with the
+// cluster.
+var ErrWiped = replica.ErrWiped
+
+// Server is a running member. Its fields do not change after Open, and its methods are safe for
+// concurrent use.
+type Server struct {
+	// The core, which all services use.
+	Local    *local.Member
+	Auth     *request.Guard
+	Requests *request.Pipeline
+
+	// The services, which the APIs call; see services.go.
+	Accounts    *access.Accounts
+	Keys        *keys.Service
+	Watches     *keys.Watches
+	Leases      *leases.Service
+	Cluster     *members.Service
+	Maintenance *maintenance.Service
+	Snapshots   *maintenance.Snapshots
+	Monitor     *monitor.Service
+
+	// The components, which work in the background; see components.go.
+	Admission  *admission.Cluster
+	Archiver   *backup.Archiver // nil if no archive is configured
+	Autopilot  *autopilot.Pilot // exists even if it is disabled
+	Disk       *space.Disk
+	Integrity  *integrity.Monitor
+	Reports    *peerrpc.Reports
+	Space      *space.Manager
+	Witness    *witness.Manager
+	handshaker *handshake.Handshaker
+	migrator   *migration.Migrator
+	preference *members.PreferenceAgent
+	shares     *shares.Guard // nil without Tuning.KubernetesShares
+	upgrade    *upgrade.Coordinator
+	tasks      *supervisor.Supervisor
+
+	cfg   Config
+	since time.Time // start time
+	dir   *datadir.Dir
+	store *database
+	book  addressBook
+	pacer snapshotPacer
+
+	newPeerURLs []string // new peer URLs to announce, or nil
+	// formerArchive is the archive that this member had before it restarted without one, or "".
+	formerArchive string
+	// accessUnconfirmed is set if an unconfirmed entry may change users or permissions.
+	accessUnconfirmed atomic.Bool
+
+	ended  chan struct{} // closed once the member has stopped and recorded a removal
+	once   sync.Once
+	closed error
+}
+
+// database is the handle through which the services use the store. The store calls some of them
+// while it opens, so they are created first, and Store is nil until then.
+type database struct{ *store.Store }
+
+// State is the part of store.Store that the process of a member may read without authorization.
+type State interface {
+	Applied() (group.Index, int64)
+	Auth() *auth.State
+	Catalog() store.Catalog
+	Counts() mvcc.Counts
+	Position() group.Position
+	Revision() int64
+	SizeBytes() int64
+}
+
+// State returns the member's replicated state.
+func (s *Server) State() State { return s.store }
+
+// Ready is closed once the member serves clients; see local.Member.Ready.
+func (s *Server) Ready() <-chan struct{} { return s.Local.Ready() }
+
+// Done is closed when the member has stopped, because of Close or a failure. Err returns the
+// reason.
+func (s *Server) Done() <-chan struct{} { return s.ended }
+
+// Err returns the error that stopped the member. It is nil while the member runs and after Close.
+func (s *Server) Err() error { return s.Local.Err() }
+
+// runStopWatcher waits for the replica to stop. If the member was removed, it records that in the
+// data directory.
+func (s *Server) runStopWatcher(context.Context) {
+	defer close(s.ended)
+	<-s.Local.Done()
+	if err := s.Err(); !errors.Is(err, ErrRemoved) {
+		return
+	}
+	err := s.dir.Update(func(id *datadir.Identity) { id.Removed = true })
+	if err != nil {
+		s.cfg.Logger.Warn("failed to record this member's removal in the data directory",
+			"error", err)
+	}
+	s.cfg.Logger.Info("this member was removed from the cluster; stopping",
+		"member-id", s.Local.ID().String())
+}
+
+// ReleaseCaches frees the value cache. It is called when the member has been idle for a while.
+func (s *Server) ReleaseCaches() { s.store.DropValueCache() }
+
+// BeginShutdown is the first step of a graceful shutdown; see replica.Member.BeginShutdown.
+func (s *Server) BeginShutdown() {
+	s.Monitor.Inspector.SetStopping(true)
+	if r := s.Local.Replica(); r != nil {
+		r.BeginShutdown()
+	}
+}
+
+// Close stops the member and unlocks the data directory. Requests in flight fail with
+// replica.ErrStopped or with an unknown outcome.
+func (s *Server) Close() error {
+	s.once.Do(func() {
+		s.BeginShutdown()
+		s.Leases.Lessor.AwaitHandover()
+		err := s.tasks.Stop(s.Local.Close)
+		s.closed = errors.Join(err, s.store.AfterClose(s.dir.Close))
+	})
+	return s.closed
+}

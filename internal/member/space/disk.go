@@ -1,0 +1,225 @@
+package space
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/member/local"
+	"github.com/kvorum/kvorum/internal/member/peerrpc"
+	"github.com/kvorum/kvorum/internal/member/supervisor"
+	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/terminal"
+)
+
+// ErrDiskFull is returned for a write that adds data while the disk of the member, of the leader,
+// or of too many voters is nearly full. Such a write was not applied.
+var ErrDiskFull = errors.New("not enough disk space; nothing was written: free up or add disk " +
+	"space, or delete keys and compact the history")
+
+// rejectAfter is how long writes wait on a full disk before they are rejected. Truncating the Raft
+// log or merging files may free space in that time.
+const rejectAfter = time.Second
+
+// writeRetryInterval is the time between two attempts of a write that has found the disk full.
+const writeRetryInterval = 250 * time.Millisecond
+
+// DiskStore is the part of store.Store that a Disk uses.
+type DiskStore interface {
+	PhysicalBytes() int64
+	FreeSpace(ctx context.Context, thorough bool) error
+}
+
+// DiskConfig connects a Disk to its member.
+type DiskConfig struct {
+	Local   *local.Member
+	Store   DiskStore
+	Reports *peerrpc.Reports
+	FS      vfs.FS
+	// StateDir and LogDir return the directories of the database and of the Raft log.
+	StateDir, LogDir func() string
+	// SegmentBytes is the size of a segment of the Raft log.
+	SegmentBytes int64
+}
+
+// Disk slows and rejects writes before the disk is full. It limits nothing before Start, or while
+// the free space is unknown. Its methods are safe for concurrent use.
+type Disk struct {
+	cfg        DiskConfig // set by Start
+	sampleDue  chan struct{}
+	reclaimDue chan struct{}
+	peers      peerDisks
+
+	// These count bytes since the start. A write may start while reservedBytes <= limitBytes.
+	// Invariant: releasedBytes <= reservedBytes.
+	reservedBytes, releasedBytes, limitBytes atomic.Int64
+
+	// stopping is closed when the member stops. It is nil before Start.
+	stopping atomic.Pointer[<-chan struct{}]
+	// failedAt is the time at which a write last found the disk full, or nil.
+	failedAt atomic.Pointer[time.Time]
+
+	latest      atomic.Pointer[sample]
+	overdraftMu sync.Mutex // see tryOverdraw
+}
+
+// sample is the result of one measurement. It is immutable.
+type sample struct {
+	at  time.Time
+	own diskspace.Headroom
+	// quorumGrantBytes is what a quorum of the voters can store, or diskspace.Unlimited if no
+	// voter of that quorum is short of space.
+	quorumGrantBytes int64
+	// yields is set if the member must stop once its disk is full; see mustYield.
+	yields bool
+	// fullSince is the time since which no write may start, or zero.
+	fullSince time.Time
+	// replaced is closed when the next sample has been taken.
+	replaced chan struct{}
+}
+
+// unknownDisk stands for a disk whose free space cannot be measured. It is far enough below
+// diskspace.Unlimited for sums not to overflow.
+var unknownDisk = diskspace.Headroom{FreeBytes: diskspace.Unlimited / 4}
+
+// NewDisk returns a Disk that has not started.
+func NewDisk() *Disk {
+	d := &Disk{sampleDue: make(chan struct{}, 1), reclaimDue: make(chan struct{}, 1)}
+	d.limitBytes.Store(diskspace.Unlimited)
+	d.latest.Store(&sample{
+		own: unknownDisk, quorumGrantBytes: diskspace.Unlimited, replaced: make(chan struct{}),
+	})
+	return d
+}
+
+// Start takes the first sample, and starts the tasks.
+func (d *Disk) Start(tasks *supervisor.Supervisor, cfg DiskConfig) {
+	d.cfg = cfg
+	cfg.Reports.ServeReport(diskReport, d.receiveAnnouncement)
+	s := &sampler{Disk: d, tasks: tasks}
+	s.step()
+	tasks.Go(s.runSampler)
+	tasks.Go(d.runReclaimer)
+}
+
+// Wrote must be called whenever the member has written to its Raft log. It does not block.
+func (d *Disk) Wrote() { chans.Signal(d.sampleDue) }
+
+// AwaitSpace delays the retry of a flush or a write to the Raft log that has found the disk full.
+// It lets the write fail while the member starts or stops, because neither may take forever,
+// and if a witness must take its place.
+func (d *Disk) AwaitSpace(cause error) (mustRetry bool) {
+	stopping := d.stopping.Load()
+	if stopping == nil || d.latest.Load().yields {
+		return false
+	}
+	if !d.hasFailedRecently() {
+		d.cfg.Local.Logger.Warn("a write is waiting for disk space; free up or add disk space",
+			"error", cause)
+	}
+	d.failedAt.Store(new(time.Now()))
+	chans.Signal(d.sampleDue)
+	select {
+	case <-time.After(writeRetryInterval):
+		return true
+	case <-*stopping:
+		return false
+	}
+}
+
+// hasFailedRecently reports whether the disk counts as full, whatever its free space is. That space
+// does not reflect the quota of a user.
+func (d *Disk) hasFailedRecently() bool {
+	failedAt := d.failedAt.Load()
+	return failedAt != nil && time.Since(*failedAt) < 2*writeRetryInterval
+}
+
+// TryReserve implements admission.Disk.
+func (d *Disk) TryReserve(sizeBytes int64) bool {
+	if d.reservedBytes.Add(sizeBytes) <= d.limitBytes.Load() {
+		return true
+	}
+	d.reservedBytes.Add(-sizeBytes)
+	return false
+}
+
+// Reserve implements admission.Disk.
+func (d *Disk) Reserve(ctx context.Context, sizeBytes int64) error {
+	for {
+		last := d.latest.Load()
+		chans.Signal(d.sampleDue)
+		select {
+		case <-last.replaced:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		now := d.latest.Load()
+		switch {
+		case !now.fullSince.IsZero():
+			if time.Since(now.fullSince) >= rejectAfter {
+				return ErrDiskFull
+			}
+		case sizeBytes > now.own.LargestWriteBytes():
+			return ErrDiskFull
+		case d.tryOverdraw(sizeBytes):
+			return nil
+		}
+	}
+}
+
+// tryOverdraw is like TryReserve, but one write may exceed the limit. A write that is larger than
+// a grant could otherwise never start.
+func (d *Disk) tryOverdraw(sizeBytes int64) bool {
+	d.overdraftMu.Lock()
+	defer d.overdraftMu.Unlock()
+	if d.reservedBytes.Load() >= d.limitBytes.Load() {
+		return false
+	}
+	d.reservedBytes.Add(sizeBytes)
+	return true
+}
+
+// Release implements admission.Disk. The space counts as used until the next sample includes it.
+func (d *Disk) Release(sizeBytes int64) { d.releasedBytes.Add(sizeBytes) }
+
+// IsShort reports whether this member's disk is short of space.
+func (d *Disk) IsShort() bool { return d.latest.Load().own.IsShort() }
+
+// IsQuorumShort reports whether every quorum has a member whose disk is short of space.
+func (d *Disk) IsQuorumShort() bool {
+	return d.latest.Load().quorumGrantBytes != diskspace.Unlimited
+}
+
+// Observe reports whether the member's own disk limits its writes.
+func (d *Disk) Observe() []health.Observation {
+	own := d.recentSample().own
+	if !own.IsShort() {
+		return nil
+	}
+	code := health.WritesSlowed
+	if own.IsFull() {
+		code = health.WritesRejected
+	}
+	detail := fmt.Sprintf("%s is free, and the reserve is %s", terminal.Size(own.FreeBytes),
+		terminal.Size(own.ReserveBytes()))
+	return []health.Observation{{Code: code, Detail: detail}}
+}
+
+// recentSample wakes the sampler of an idle member. The wait is short, because the disk may hang.
+func (d *Disk) recentSample() *sample {
+	if last := d.latest.Load(); time.Since(last.at) > 2*quietInterval {
+		chans.Signal(d.sampleDue)
+		select {
+		case <-last.replaced:
+		case <-time.After(sampleInterval):
+		}
+	}
+	return d.latest.Load()
+}
