@@ -9,14 +9,14 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum"
-	"github.com/kvorum/kvorum/internal/testutil/h2spec"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 )
 
 // TestH2specOfAMember runs h2spec against the client ports of a complete member, with and without
 // TLS. Those ports also serve non-gRPC requests and HTTP/1.1.
 func TestH2specOfAMember(t *testing.T) {
-	h2spec.Require(t)
+	testrun.RequireH2Spec(t)
 	dir := t.TempDir()
 	made, err := tlsconfig.SelfSigned(filepath.Join(dir, "tls"), []string{"127.0.0.1"}, 1,
 		time.Now(), slog.New(slog.DiscardHandler))
@@ -44,6 +44,6 @@ func TestH2specOfAMember(t *testing.T) {
 	}
 	defer member.Close()
 	<-member.Ready()
-	t.Run("plain", func(t *testing.T) { h2spec.Run(t, listeners[0].Addr()) })
-	t.Run("TLS", func(t *testing.T) { h2spec.Run(t, listeners[1].Addr(), "-t", "-k") })
+	t.Run("plain", func(t *testing.T) { testrun.RunH2Spec(t, listeners[0].Addr()) })
+	t.Run("TLS", func(t *testing.T) { testrun.RunH2Spec(t, listeners[1].Addr(), "-t", "-k") })
 }

@@ -18,7 +18,7 @@ import (
 
 	"github.com/kvorum/kvorum"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // listen opens a listener on a free port. An idle connection reserves the port until the end of the
@@ -101,7 +101,7 @@ func TestOpenAndClose(t *testing.T) {
 	}
 	// Goroutines of other packages may need a moment to exit.
 	var left []string
-	for ctx := bounded(t); retry.For(ctx, time.Millisecond); {
+	for ctx := bounded(t); wait.For(ctx, time.Millisecond); {
 		if left = goroutines(); len(left) <= before {
 			return
 		}

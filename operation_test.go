@@ -17,7 +17,7 @@ import (
 
 	"github.com/kvorum/kvorum"
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 func checker(t *testing.T) func(any, error) {
@@ -75,7 +75,7 @@ func enableAuth(t *testing.T, m *kvorum.Member) {
 func eventually(t *testing.T, what string, holds func() bool) {
 	t.Helper()
 	for ctx := bounded(t); !holds(); {
-		if !retry.For(ctx, 20*time.Millisecond) {
+		if !wait.For(ctx, 20*time.Millisecond) {
 			t.Fatal("timed out waiting for", what)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // TestRemovalFailsNoWrite removes the running leader while a client writes through all members.
@@ -60,7 +60,7 @@ func TestRemovalFailsNoWrite(t *testing.T) {
 	for { // a removal is rejected until the members have been connected for a while
 		if _, err = c.MemberRemove(ctx, status.Leader); err == nil {
 			break
-		} else if !retry.For(ctx, 100*time.Millisecond) {
+		} else if !wait.For(ctx, 100*time.Millisecond) {
 			t.Fatal(err)
 		}
 	}
@@ -76,7 +76,7 @@ func writeUntilStopped(ctx context.Context, t *testing.T, kv clientv3.KV) (stop 
 	var writers sync.WaitGroup
 	for range 4 {
 		writers.Go(func() {
-			for !stopped.Load() && retry.For(ctx, 10*time.Millisecond) {
+			for !stopped.Load() && wait.For(ctx, 10*time.Millisecond) {
 				if _, err := kv.Put(ctx, "k", "v"); err != nil {
 					t.Error(err)
 					return

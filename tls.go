@@ -5,8 +5,8 @@ import (
 	"net"
 	"strings"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
-	"github.com/kvorum/kvorum/internal/util/workdir"
 )
 
 // TLS names the PEM files used for TLS. They are reloaded when they change. With the zero value,
@@ -34,7 +34,7 @@ func (t TLS) options() tlsconfig.Options {
 // resolved returns t with absolute paths, because the files are read again later.
 func (t TLS) resolved() TLS {
 	for _, file := range []*string{&t.CertFile, &t.KeyFile, &t.TrustedCAFile, &t.CRLFile} {
-		*file = workdir.Resolve(*file)
+		*file = disk.Resolve(*file)
 	}
 	return t
 }

@@ -10,7 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/bench/rpc"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -165,7 +165,7 @@ func lockWaiters(count int) application {
 				r.send(c, lock(lease), func() { r.send(c, revoke(lease), waiting.Done) })
 			}
 			// Each waiter first joins the queue and reads all of it.
-			retry.For(r.ctx, time.Duration(count*(1000+4*count))*time.Microsecond)
+			wait.For(r.ctx, time.Duration(count*(1000+4*count))*time.Microsecond)
 			if other := r.connect(otherHost); other != nil {
 				took = r.pace(other, 100, pacedTime/4, listRequests)
 			}

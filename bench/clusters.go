@@ -18,7 +18,7 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Each cluster gets the traffic of an idle control plane.
@@ -153,10 +153,10 @@ func (s *session) idleCost(ctx context.Context, sub subject, count int) ([]float
 			return nil, err
 		}
 	}
-	retry.For(ctx, clustersWarmUp)
+	wait.For(ctx, clustersWarmUp)
 	before, err1 := t.usage()
 	began, writes, events := time.Now(), load.writes.Load(), load.events.Load()
-	retry.For(ctx, s.steady)
+	wait.For(ctx, s.steady)
 	after, err2 := t.usage()
 	seconds := time.Since(began).Seconds()
 	values := []float64{
@@ -201,7 +201,7 @@ func (l *idleLoad) add(ctx context.Context, endpoint string, i, count int) error
 	l.running.Go(func() {
 		const interval = time.Second / idleWrites
 		due := time.Now().Truncate(interval).Add(interval * time.Duration(i) / time.Duration(count))
-		for n := 0; retry.For(ctx, time.Until(due.Add(time.Duration(n)*interval))); n++ {
+		for n := 0; wait.For(ctx, time.Until(due.Add(time.Duration(n)*interval))); n++ {
 			if putAt(ctx, conn, key(n)) == nil {
 				l.writes.Add(1)
 			}

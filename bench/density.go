@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -36,7 +36,7 @@ func measureDensity(ctx context.Context, s *session) error {
 		return err
 	}
 	s.progress.step("measuring %d idle clusters", count)
-	retry.For(ctx, densitySettle)
+	wait.For(ctx, densitySettle)
 	cpu, memory, err := busiestMember(ctx, t.processes[0].Members, s.steady)
 	if err != nil {
 		return err
@@ -70,7 +70,7 @@ func busiestMember(
 			return 0, 0, err
 		}
 	}
-	retry.For(ctx, period)
+	wait.For(ctx, period)
 	for i, m := range all {
 		after, err := m.Usage()
 		if err != nil {
@@ -96,9 +96,9 @@ func (s *session) mostWriters(ctx context.Context, clusters [][]string) (float64
 				return 0, err
 			}
 		}
-		retry.For(ctx, time.Second)
+		wait.For(ctx, time.Second)
 		began, writes := time.Now(), load.writes.Load()
-		retry.For(ctx, min(densityWindow, s.steady))
+		wait.For(ctx, min(densityWindow, s.steady))
 		rate := float64(load.writes.Load()-writes) / time.Since(began).Seconds()
 		s.progress.step("%d clusters: %.0f writes/s", most+step, rate)
 		if rate < keepsUp*float64((most+step)*idleWrites) {

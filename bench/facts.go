@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/verify/hammer/resources"
+	"github.com/kvorum/kvorum/internal/verify/hammer/runner"
 	"github.com/kvorum/kvorum/test/harness/programs"
 )
 
@@ -59,9 +59,9 @@ func gather(ctx context.Context, t *tools, dir string, now time.Time) (facts, er
 	return f, err
 }
 
-func cpuModel() string { return cmp.Or(resources.CPUModel(), "unknown") }
+func cpuModel() string { return cmp.Or(runner.CPUModel(), "unknown") }
 
-func memoryMiB() int64 { return resources.MemoryBytes() >> 20 }
+func memoryMiB() int64 { return runner.MemoryBytes() >> 20 }
 
 func readFirstLine(path string) string {
 	text, err := os.ReadFile(path)

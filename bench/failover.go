@@ -10,7 +10,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -86,7 +86,7 @@ func (s *session) killLeaders(ctx context.Context, sub subject, kills int) ([]fl
 func (b *testbed) killLeader(ctx context.Context) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
-	retry.For(ctx, settleTime)
+	wait.For(ctx, settleTime)
 	leader, err := findLeader(ctx, b.Endpoints(), b.certs.dialOptions()...)
 	if err != nil {
 		return 0, err

@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/kvorum/kvorum/hammer"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Parameters of the benchmark of a large cluster that loses a member under load.
@@ -158,7 +158,7 @@ func (i *incident) newWorker(int) hammer.ClientFunc {
 			attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 			_, err := i.client.Do(attempt, op)
 			cancel()
-			if err == nil || !retry.For(ctx, attemptPause) {
+			if err == nil || !wait.For(ctx, attemptPause) {
 				return kind, err
 			}
 		}

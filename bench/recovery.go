@@ -13,7 +13,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Parameters of the benchmark of a large database.
@@ -316,7 +316,7 @@ func (r *recovery) startLast(ctx context.Context) error {
 	defer writing.Wait()
 	defer cancel()
 	writing.Go(func() {
-		for retry.For(ctx, trickleInterval) {
+		for wait.For(ctx, trickleInterval) {
 			_, _ = r.clients[0].Put(ctx, "trickle", "") // firstRead detects a failed cluster
 		}
 	})

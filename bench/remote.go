@@ -12,7 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
-	"github.com/kvorum/kvorum/internal/verify/hammer/resources"
+	"github.com/kvorum/kvorum/internal/verify/hammer/runner"
 )
 
 const remoteCommand = "remote"
@@ -71,8 +71,8 @@ func parseRemote(args []string, stderr io.Writer) (*remote, error) {
 		return nil, errors.New("--endpoints is required: list the client address of each member")
 	case r.pods < mixWorkers:
 		return nil, fmt.Errorf("--pods must be at least %d", mixWorkers)
-	case r.duration < 3*resources.Every:
-		return nil, fmt.Errorf("--duration must be at least %v", 3*resources.Every)
+	case r.duration < 3*runner.Every:
+		return nil, fmt.Errorf("--duration must be at least %v", 3*runner.Every)
 	case files.TrustedCAFile == "" && !files.HasCertificate():
 		return r, nil
 	}
@@ -142,7 +142,7 @@ func (r *remote) measure(ctx context.Context, rate int, stdout io.Writer) error 
 	if err := m.fill(ctx); err != nil {
 		return err
 	}
-	gauge := resources.Start(r.endpoints, nil, r.tls, nil, func(resources.Store) {})
+	gauge := runner.StartGauge(r.endpoints, nil, r.tls, nil, func(runner.Store) {})
 	began := time.Now()
 	figures, err := m.run(ctx, rate, r.duration)
 	ended := time.Now()

@@ -11,7 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/bench/rpc"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -118,12 +118,12 @@ func (b *testbed) awaitCleanup() error {
 
 // stall stops a member repeatedly, as a busy machine would, until ctx is done.
 func stall(ctx context.Context, m *procs.Member) (err error) {
-	for wait := jitterStall; err == nil && retry.For(ctx, wait); wait = jitterPause {
+	for pause := jitterStall; err == nil && wait.For(ctx, pause); pause = jitterPause {
 		for range jitterStalls {
 			err = errors.Join(err, m.Pause())
-			retry.For(ctx, jitterStall)
+			wait.For(ctx, jitterStall)
 			err = errors.Join(err, m.Resume())
-			retry.For(ctx, jitterStall/4)
+			wait.For(ctx, jitterStall/4)
 		}
 	}
 	return err

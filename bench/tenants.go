@@ -11,7 +11,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // measureTenants measures how a flood in one logical cluster, and the loss of a machine, affect the
@@ -132,7 +132,7 @@ func (s *session) killMachine(ctx context.Context, sub subject) (time.Duration, 
 			}
 		})
 	}
-	retry.For(ctx, clustersWarmUp)
+	wait.For(ctx, clustersWarmUp)
 	began := time.Now()
 	err = t.processes[0].Members[0].Kill()
 	close(killed)

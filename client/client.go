@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/util/dnscache"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 const (
@@ -162,7 +162,7 @@ func dial(endpoint string, cfg Config, handshake *atomic.Pointer[error]) (*grpc.
 	return grpc.NewClient("passthrough:///"+t.address, append(options,
 		grpc.WithTransportCredentials(creds),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
-			conn, err := dnscache.Dial(ctx, new(net.Dialer), t.network, address)
+			conn, err := netutil.Dial(ctx, new(net.Dialer), t.network, address)
 			if err != nil {
 				handshake.Store(nil)
 			} else if cfg.OnTraffic != nil {

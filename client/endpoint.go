@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // security records whether an endpoint's scheme requires TLS.
@@ -45,7 +45,7 @@ func parseTarget(endpoint string) (target, error) {
 	u, err := url.Parse(endpoint)
 	if err != nil {
 		return target{}, fmt.Errorf("invalid endpoint %q: expected http://host:port%s", endpoint,
-			address.Hint(endpoint))
+			netutil.AddressHint(endpoint))
 	}
 	t := target{"tcp", u.Host, plain}
 	if scheme == "https" || scheme == "unixs" {
@@ -79,7 +79,7 @@ func checkAddress(endpoint, hostPort string) error {
 	host, port, err := net.SplitHostPort(hostPort)
 	if err != nil || host == "" || strings.Contains(host, "/") {
 		return fmt.Errorf("invalid endpoint %q: expected host:port or http://host:port%s", endpoint,
-			address.Hint(endpoint))
+			netutil.AddressHint(endpoint))
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
 		return fmt.Errorf("invalid endpoint %q: port %q is not a number from 1 to 65535", endpoint,

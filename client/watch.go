@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // DefaultAnswerTimeout is the default for Watch.AnswerTimeout.
@@ -104,7 +104,7 @@ func (c *Client) Watch(ctx context.Context, w Watch) error {
 	}
 	var causes []Cause
 	renewed := false // whether the token was renewed since the watch was last created
-	backoff := retry.Backoff{Min: reconnectDelay, Max: reconnectDelayMax, Jitter: true}
+	backoff := wait.Backoff{Min: reconnectDelay, Max: reconnectDelayMax, Jitter: true}
 	lastResort := false // set when only members that have not joined remain to be tried
 	for index := int(c.preferred.Load()); ; index++ {
 		m := c.members[index%len(c.members)]

@@ -10,7 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/testutil/fakekubelet"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // TestPodsKeepTheLastCopy scales up onto a retained volume, after the other pods have lost theirs
@@ -34,7 +34,7 @@ func TestPodsKeepTheLastCopy(t *testing.T) {
 		must(t, os.RemoveAll(filepath.Join(s.volumes, s.member(i))))
 	}
 	must(t, s.Scale(4))
-	for retry.For(t.Context(), pollInterval) {
+	for wait.For(t.Context(), pollInterval) {
 		if !datadir.Removed(vfs.Default, filepath.Join(s.volumes, s.member(3))) {
 			s.logs()
 			t.Fatal("the retained volume does not hold the removed member")

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/testutil/fakekubelet"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // tenantSet is a set whose pods host logical clusters.
@@ -54,7 +54,7 @@ func (s tenantSet) run(port, line, want string) {
 		if err == nil && strings.Contains(string(out), want) {
 			return
 		}
-		if time.Now().After(giveUp) || !retry.For(s.t.Context(), time.Second) {
+		if time.Now().After(giveUp) || !wait.For(s.t.Context(), time.Second) {
 			s.t.Fatalf("%s: %v: expected %q in:\n%s", line, err, want, out)
 		}
 	}
@@ -104,7 +104,7 @@ func TestPodsRejoinWithTheirLogicalClusters(t *testing.T) {
 	s.run("", "recover --yes --from=kvorum-0 --data-dir="+volume(0), "")
 	must(t, s.Scale(3))
 	remedy := ""
-	for remedy == "" && retry.For(t.Context(), pollInterval) {
+	for remedy == "" && wait.For(t.Context(), pollInterval) {
 		text, _ := os.ReadFile(s.node.Log(namespace, s.member(1)))
 		remedy = string(regexp.MustCompile(`member add kvorum-1 [^"\\]+`).Find(text))
 	}

@@ -15,8 +15,7 @@ import (
 	"github.com/kvorum/kvorum/host/internal/recovery"
 	"github.com/kvorum/kvorum/host/internal/storage"
 	"github.com/kvorum/kvorum/internal/raft/leadertask"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
-	"github.com/kvorum/kvorum/internal/util/tempfs"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -103,7 +102,7 @@ func recall(
 	const dir = "state"
 	_, isDisk := into.(*Disk)
 	if isDisk {
-		fs = tempfs.New()
+		fs = disk.NewTempFS()
 	}
 	cleanUp := func() error { return fs.RemoveAll(dir) }
 	o := offlineOptions(fs, dir)
@@ -178,7 +177,7 @@ func (m *Member) startArchiver(r *replica.Member) {
 	recorder := archive.New(cfg)
 	m.recorder = recorder
 	record := func(ctx context.Context) {
-		recorder.RecordAndTest(diskspace.WithMemberDir(ctx, m.cfg.FS, m.cfg.DataDir), tests)
+		recorder.RecordAndTest(disk.WithMemberDir(ctx, m.cfg.FS, m.cfg.DataDir), tests)
 	}
 	m.running.Go(func() { recorder.Follow(m.ctx) })
 	if m.cfg.Records {

@@ -17,10 +17,10 @@ import (
 
 	"github.com/kvorum/kvorum/host/internal/hoststate"
 	"github.com/kvorum/kvorum/host/internal/session"
-	"github.com/kvorum/kvorum/internal/util/dnscache"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
-	"github.com/kvorum/kvorum/internal/util/workdir"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -329,19 +329,19 @@ func (c Config) withDefaults() Config {
 	if c.FS == nil {
 		c.FS = vfs.Default
 	}
-	c.DataDir = workdir.ResolveIn(c.FS, c.DataDir)
+	c.DataDir = disk.ResolveIn(c.FS, c.DataDir)
 	for _, file := range []*string{
 		&c.TLS.CertFile, &c.TLS.KeyFile, &c.TLS.TrustedCAFile, &c.TLS.CRLFile,
 	} {
-		*file = workdir.Resolve(*file)
+		*file = disk.Resolve(*file)
 	}
 	c.FS = withCloneSafeLocks(c.FS)
 	if c.Dial == nil && c.LookupHost == nil {
-		c.LookupHost = dnscache.Default.LookupHost
+		c.LookupHost = netutil.DefaultResolver.LookupHost
 	}
 	if c.Dial == nil {
 		c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-			return dnscache.Dial(ctx, new(net.Dialer), "tcp", address)
+			return netutil.Dial(ctx, new(net.Dialer), "tcp", address)
 		}
 	}
 	return c

@@ -10,8 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/host/internal/storage"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -33,7 +33,7 @@ func RecallEngine(ctx context.Context, from archive.Store, p archive.Point, e En
 	} else if !diskerr.IsAbsent(err) {
 		return nil, fmt.Errorf("host: recall into %s: %w", dir, err)
 	}
-	if err := durable.MakeDir(vfs.Default, filepath.Dir(dir)); err != nil {
+	if err := disk.MakeDir(vfs.Default, filepath.Dir(dir)); err != nil {
 		return nil, err
 	}
 	return archive.RestoreAround(from, func(from archive.Store) (_ *archive.Restored, err error) {
@@ -56,6 +56,6 @@ func RecallEngine(ctx context.Context, from archive.Store, p archive.Point, e En
 		if err := errors.Join(err, state.Close()); err != nil {
 			return nil, err
 		}
-		return done, durable.Rename(vfs.Default, database, dir)
+		return done, disk.Rename(vfs.Default, database, dir)
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/kvorum/kvorum/host/internal/divergence"
 	"github.com/kvorum/kvorum/host/internal/storage"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // Inspection describes the state that a stopped member has flushed to disk. Its Raft log may hold
@@ -73,7 +73,7 @@ func inspect(dir string, e Engine, visit func(key, value []byte) error) (*Inspec
 	if err != nil {
 		return nil, err
 	}
-	diverged, err := durable.Exists(vfs.Default, divergence.MarkerPath(vfs.Default, dir))
+	diverged, err := disk.Exists(vfs.Default, divergence.MarkerPath(vfs.Default, dir))
 	if err != nil {
 		return nil, err
 	}

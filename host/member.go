@@ -28,8 +28,8 @@ import (
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/transport"
@@ -168,7 +168,7 @@ func (m *Member) WaitReady(ctx context.Context) error {
 			return m.stoppedError(err)
 		case errors.Is(err, ErrDiverged), errors.Is(err, ErrVersion):
 			return err
-		case !retry.For(ctx, probe.PollInterval): // a limit can fail a read before ctx is done
+		case !wait.For(ctx, probe.PollInterval): // a limit can fail a read before ctx is done
 			return fmt.Errorf("%w: this member has not caught up: %w", ErrNoLeader,
 				context.Cause(ctx))
 		}

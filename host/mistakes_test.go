@@ -22,7 +22,7 @@ import (
 	"github.com/kvorum/kvorum/host"
 	"github.com/kvorum/kvorum/host/hostclient"
 	"github.com/kvorum/kvorum/host/hosttest"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -156,7 +156,7 @@ func TestSeparateGroupsAreReported(t *testing.T) {
 			t.Errorf("%v members of other groups, want 1", n)
 		}
 		_ = b.Close()
-		retry.For(t.Context(), 2*time.Minute)
+		wait.For(t.Context(), 2*time.Minute)
 		if n := otherGroupMembers(t, a); n != 0 {
 			t.Errorf("%v members of other groups after b has stopped", n)
 		}

@@ -6,12 +6,12 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/kvorum/kvorum/internal/util/origin"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 func (c Config) validateOrigins() error {
 	for _, entry := range c.AllowedOrigins {
-		if _, err := origin.Parse(entry); err != nil && entry != origin.Any {
+		if _, err := netutil.ParseOrigin(entry); err != nil && entry != netutil.AnyOrigin {
 			return fmt.Errorf("host: Config.AllowedOrigins: %w", err)
 		}
 	}
@@ -20,7 +20,7 @@ func (c Config) validateOrigins() error {
 
 // allowOrigins implements Config.AllowedOrigins.
 func allowOrigins(origins []string, next http.Handler) http.Handler {
-	policy := origin.Policy{Origins: origins}
+	policy := netutil.OriginPolicy{Origins: origins}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := errors.Join(policy.CheckHost(r), policy.CheckOrigin(r)); err != nil {
 			http.Error(w, err.Error()+"; use this server's IP address or localhost in the URL, "+
@@ -36,7 +36,7 @@ func allowOrigins(origins []string, next http.Handler) http.Handler {
 			return
 		}
 		header.Set("Access-Control-Allow-Origin", page)
-		if !slices.Contains(origins, origin.Any) { // any site could otherwise act as its visitor
+		if !slices.Contains(origins, netutil.AnyOrigin) { // any site could otherwise act as its visitor
 			header.Set("Access-Control-Allow-Credentials", "true")
 		}
 		method := r.Header.Get("Access-Control-Request-Method")

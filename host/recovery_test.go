@@ -26,7 +26,7 @@ import (
 
 	"github.com/kvorum/kvorum/host"
 	"github.com/kvorum/kvorum/host/hostpb"
-	"github.com/kvorum/kvorum/internal/testutil/powercut"
+	"github.com/kvorum/kvorum/internal/testutil/faultfs"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -342,7 +342,7 @@ func TestRestoreIsRejectedAtANewAddress(t *testing.T) {
 func TestRecoveryCrashAtEachOperation(t *testing.T) {
 	t.Parallel()
 	runDisaster(t, func(t *testing.T, d disaster) {
-		old := powercut.New(0)
+		old := faultfs.NewCutter(0)
 		d.mustOpen("a", host.Config{Bootstrap: true, FS: old.FS()})
 		d.must(d.mustOpen("b", host.Config{Join: []string{"a:1"}}).WaitReady(within(t)))
 		d.add("a", 1)
@@ -351,9 +351,9 @@ func TestRecoveryCrashAtEachOperation(t *testing.T) {
 		d.destroy("a", "b")
 		for _, c := range []struct {
 			cfg host.Config
-			cut *powercut.Cutter
+			cut *faultfs.Cutter
 			sum int
-		}{{force, old, 3}, {host.Config{RestoreSnapshot: file}, powercut.New(0), 2}} {
+		}{{force, old, 3}, {host.Config{RestoreSnapshot: file}, faultfs.NewCutter(0), 2}} {
 			var disks []*vfs.MemFS
 			c.cut.Set(func(fs *vfs.MemFS, _ string) { disks = append(disks, fs) })
 			c.cfg.FS = c.cut.FS()

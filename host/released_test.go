@@ -20,7 +20,7 @@ import (
 
 	"github.com/kvorum/kvorum/host"
 	"github.com/kvorum/kvorum/host/hostpb"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/witness"
 )
@@ -94,7 +94,7 @@ func (g *releasedGroup) firstCall() {
 	client, request := g.plain("a"), &hostpb.ProposeRequest{Command: []byte("5")}
 	resp, err := client.Propose(ctx, request)
 	// A busy machine can cause an election. The session makes the call safe to retry.
-	for status.Code(err) == codes.Unavailable && retry.For(ctx, 50*time.Millisecond) {
+	for status.Code(err) == codes.Unavailable && wait.For(ctx, 50*time.Millisecond) {
 		resp, err = client.Propose(ctx, request)
 	}
 	if got := string(resp.GetResult()); err != nil || got != "7" {

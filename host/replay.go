@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // replayPatience is how long a read waits for a replay that applies no command.
@@ -17,7 +17,7 @@ func (m *Member) awaitReplay() error {
 		return err
 	}
 	// A stopped member keeps serving an in-memory state.
-	for !chans.IsClosed(r.Replayed()) && !m.replayIsBlocked.Load() {
+	for !wait.IsClosed(r.Replayed()) && !m.replayIsBlocked.Load() {
 		applied := r.Applied()
 		select {
 		case <-r.Replayed():

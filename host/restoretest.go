@@ -11,7 +11,7 @@ import (
 	"github.com/kvorum/kvorum/host/internal/probe"
 	"github.com/kvorum/kvorum/internal/raft/scratch"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -50,7 +50,7 @@ func (t restoreTest) run(ctx context.Context) (at archive.Mark, err error) {
 		t.m.divergence.Force(ctx)
 	}
 	index, err := t.m.replica.Read(ctx)
-	for err != nil && retry.For(ctx, probe.PollInterval) { // not a fault of the archive
+	for err != nil && wait.For(ctx, probe.PollInterval) { // not a fault of the archive
 		index, err = t.m.replica.Read(ctx)
 	}
 	if err != nil {

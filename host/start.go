@@ -19,9 +19,9 @@ import (
 	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/raft/quorum"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/durable"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -98,7 +98,7 @@ func (m *Member) loadTLS() (*tls.Config, error) {
 // openDirectory locks the member's data directory, and generates a member ID on the first start.
 func (m *Member) openDirectory() error {
 	var err error
-	if err := durable.MakeDir(m.cfg.FS, m.cfg.DataDir); err != nil {
+	if err := disk.MakeDir(m.cfg.FS, m.cfg.DataDir); err != nil {
 		return fmt.Errorf("--raft_data_dir: %w", err)
 	}
 	path := m.cfg.FS.PathJoin(m.cfg.DataDir, m.cfg.ID)
@@ -285,7 +285,7 @@ func (m *Member) runAnnounce() {
 	for {
 		_, _, err := m.propose(m.ctx, hoststate.StartedCommand(), false)
 		if err == nil || errors.Is(err, replica.ErrStopped) ||
-			!retry.For(m.ctx, probe.PollInterval) {
+			!wait.For(m.ctx, probe.PollInterval) {
 			return
 		}
 	}

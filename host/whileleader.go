@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/raft/leadertask"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -29,7 +29,7 @@ func (m *Member) runWhileLeader(ctx context.Context) {
 				return
 			}
 			m.cfg.Logger.Warn("leader function failed; retrying", "term", term, "error", err)
-			if !retry.For(ctx, whileLeaderRetry) {
+			if !wait.For(ctx, whileLeaderRetry) {
 				return
 			}
 		}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/host"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/witness"
 )
@@ -41,7 +41,7 @@ func (g *group) awaitWitness(name string, is func(host.WitnessStatus) bool) {
 		if is(status) {
 			return
 		}
-		if !retry.For(ctx, 10*time.Millisecond) {
+		if !wait.For(ctx, 10*time.Millisecond) {
 			g.t.Fatalf("%s reports %+v", name, status)
 		}
 	}

@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // backgroundFile is a small file in the log's directory that is replaced without blocking the
@@ -28,7 +28,7 @@ func (f *backgroundFile) save(data []byte) {
 // runSave writes the newest content until none is left to write. It retries a failed write until
 // the member stops.
 func (f *backgroundFile) runSave() {
-	backoff := retry.Backoff{Min: time.Second, Max: 10 * time.Second}
+	backoff := wait.Backoff{Min: time.Second, Max: 10 * time.Second}
 	for again := true; again; {
 		if data := f.unsaved.Swap(nil); data != nil && !f.write(*data) {
 			select {
@@ -45,7 +45,7 @@ func (f *backgroundFile) runSave() {
 func (f *backgroundFile) write(data []byte) (saved bool) {
 	cfg := &f.member.cfg
 	path := cfg.FS.PathJoin(cfg.Dir, f.name)
-	err := durable.Replace(cfg.FS, path, bytes.NewReader(data))
+	err := disk.Replace(cfg.FS, path, bytes.NewReader(data))
 	if err != nil {
 		cfg.Logger.Warn("failed to save a file next to the Raft log", "path", path, "error", err)
 	}

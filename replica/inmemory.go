@@ -16,9 +16,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/diskspace"
-	"github.com/kvorum/kvorum/internal/util/durable"
-	"github.com/kvorum/kvorum/internal/util/workdir"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -91,13 +89,13 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func InMemory(
 	fs vfs.FS, dir string, voters []MemberID, state MemoryState,
 ) (DurableStateMachine, error) {
-	dir = workdir.ResolveIn(fs, dir)
-	if err := durable.MakeDir(fs, dir); err != nil {
+	dir = disk.ResolveIn(fs, dir)
+	if err := disk.MakeDir(fs, dir); err != nil {
 		return nil, fmt.Errorf("failed to create state directory: %w", err)
 	}
 	// A crash can leave an incomplete copy of the state, whose space the Raft log may need.
 	for _, name := range []string{memoryFile, memoryStaged} {
-		_ = fs.Remove(fs.PathJoin(dir, name+durable.NewSuffix)) // or the next write replaces it
+		_ = fs.Remove(fs.PathJoin(dir, name+disk.NewSuffix)) // or the next write replaces it
 	}
 	m := &inMemory{fs: fs, dir: dir, state: state}
 	if len(voters) > 0 {
@@ -134,7 +132,7 @@ func (m *inMemory) load(name string) error {
 
 func (m *inMemory) readFile(name string) (group.Position, []byte, error) {
 	full := m.fs.PathJoin(m.dir, name)
-	if there, err := durable.Exists(m.fs, full); !there {
+	if there, err := disk.Exists(m.fs, full); !there {
 		return group.Position{}, nil, fmt.Errorf("%s: %w", full, cmp.Or(err, errNoFile))
 	}
 	f, err := m.fs.Open(full)
@@ -187,7 +185,7 @@ func (m *inMemory) Flush() error {
 	if err != nil {
 		return err
 	}
-	if err := durable.Replace(m.fs, m.fs.PathJoin(m.dir, memoryFile), v); err != nil {
+	if err := disk.Replace(m.fs, m.fs.PathJoin(m.dir, memoryFile), v); err != nil {
 		return err
 	}
 	m.durable.Store(max(m.durable.Load(), uint64(v.Position().Index)))
@@ -227,10 +225,10 @@ func (m *inMemory) Stage(pos group.Position, r io.Reader) error {
 			got.Index,
 			got.Term, pos.Index, pos.Term)
 	}
-	if err := diskspace.Check(m.fs, m.dir, int64(len(state)), 0); err != nil {
+	if err := disk.CheckSpace(m.fs, m.dir, int64(len(state)), 0); err != nil {
 		return fmt.Errorf("failed to receive a snapshot: %w: free up disk space", err)
 	}
-	return durable.Replace(m.fs, m.fs.PathJoin(m.dir, memoryStaged),
+	return disk.Replace(m.fs, m.fs.PathJoin(m.dir, memoryStaged),
 		&memoryView{pos: got, state: state})
 }
 
@@ -243,7 +241,7 @@ func (m *inMemory) Install(pos group.Position) error {
 	if err != nil || got.Index != pos.Index || got.Term != pos.Term {
 		return fmt.Errorf("%w (index %d, term %d)", group.ErrNotStaged, pos.Index, pos.Term)
 	}
-	if err := durable.Rename(m.fs, m.fs.PathJoin(m.dir, memoryStaged),
+	if err := disk.Rename(m.fs, m.fs.PathJoin(m.dir, memoryStaged),
 		m.fs.PathJoin(m.dir, memoryFile)); err != nil {
 		return err
 	}

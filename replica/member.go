@@ -14,7 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/raft/driver"
 	"github.com/kvorum/kvorum/internal/raft/history"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/directio"
@@ -133,7 +133,7 @@ func openLog(cfg Config) (*raftlog.Log, error) {
 		OnSync:           cfg.ObserveSync,
 		OnWrite:          cfg.ObserveWrite,
 	}
-	if durable.IsPlain(cfg.FS) {
+	if disk.IsPlain(cfg.FS) {
 		opts.OpenWriter = openDirect
 	}
 	exists, err := raftlog.Exists(cfg.FS, cfg.Dir)

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/raft/driver"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -83,7 +83,7 @@ func (m *Member) releaseWitness() {
 		outstanding.Store(c.ReleaseWitness())
 		return nil
 	}
-	for m.do(ctx, release) == nil && outstanding.Load() && retry.For(ctx, releasePoll) {
+	for m.do(ctx, release) == nil && outstanding.Load() && wait.For(ctx, releasePoll) {
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/internal/util/protofield"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // attributionField is a field that Kvorum adds to two of etcd's messages. In a WatchCreateRequest,
@@ -22,12 +22,12 @@ const (
 // RequestAttribution makes the events of a watch carry their attribution; see AttributionOf. etcd
 // and older Kvorum releases ignore the request.
 func RequestAttribution(r *pb.WatchCreateRequest) {
-	protofield.AddUnknown(r, attributionField, nil)
+	wire.AddUnknown(r, attributionField, nil)
 }
 
 // RequestsAttribution reports whether RequestAttribution was called for r.
 func RequestsAttribution(r *pb.WatchCreateRequest) bool {
-	return protofield.Unknown(r, attributionField) != nil
+	return wire.Unknown(r, attributionField) != nil
 }
 
 // AppendAttribution appends a to an encoded mvccpb.Event. It appends nothing if a is nil or holds
@@ -43,7 +43,7 @@ func AppendAttribution(event []byte, a *Attribution) []byte {
 
 // AttributionOf returns the attribution of a watch event, or nil if it is unknown.
 func AttributionOf(e *mvccpb.Event) *Attribution {
-	body := protofield.Unknown(e, attributionField)
+	body := wire.Unknown(e, attributionField)
 	a := new(Attribution)
 	if body == nil || proto.Unmarshal(body, a) != nil {
 		return nil

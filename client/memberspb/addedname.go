@@ -4,7 +4,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/internal/util/protofield"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // addedNameField is a string field that Kvorum adds to the messages that add or describe a
@@ -18,10 +18,10 @@ func SetAddedName(m proto.Message, name string) {
 	if name == "" {
 		return
 	}
-	protofield.AddUnknown(m, addedNameField, []byte(name))
+	wire.AddUnknown(m, addedNameField, []byte(name))
 }
 
 // AddedName returns the name that SetAddedName recorded, or "".
 func AddedName(m proto.Message) string {
-	return string(protofield.Unknown(m, addedNameField))
+	return string(wire.Unknown(m, addedNameField))
 }

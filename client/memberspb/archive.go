@@ -7,7 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/kvorum/kvorum/internal/util/protofield"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // archiveField is a field that Kvorum adds to etcd's StatusResponse. It holds an Archive encoded as
@@ -34,11 +34,11 @@ func SetArchive(s *pb.StatusResponse, a Archive) {
 	if err != nil {
 		return // only for times beyond the year 9999
 	}
-	protofield.AddUnknown(s, archiveField, text)
+	wire.AddUnknown(s, archiveField, text)
 }
 
 // ArchiveOf returns the status attached by SetArchive. ok is false if there is none.
 func ArchiveOf(s *pb.StatusResponse) (a Archive, ok bool) {
-	text := protofield.Unknown(s, archiveField)
+	text := wire.Unknown(s, archiveField)
 	return a, text != nil && json.Unmarshal(text, &a) == nil
 }

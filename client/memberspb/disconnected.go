@@ -4,7 +4,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/kvorum/kvorum/internal/util/protofield"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // disconnectedField is a packed repeated uint64 field that Kvorum adds to etcd's StatusResponse.
@@ -19,12 +19,12 @@ func SetDisconnected(s *pb.StatusResponse, ids []uint64) {
 	for _, id := range ids {
 		packed = protowire.AppendVarint(packed, id)
 	}
-	protofield.AddUnknown(s, disconnectedField, packed)
+	wire.AddUnknown(s, disconnectedField, packed)
 }
 
 // DisconnectedOf returns the IDs attached by SetDisconnected.
 func DisconnectedOf(s *pb.StatusResponse) (ids []uint64) {
-	for packed := protofield.Unknown(s, disconnectedField); ; {
+	for packed := wire.Unknown(s, disconnectedField); ; {
 		id, n := protowire.ConsumeVarint(packed)
 		if n < 0 {
 			return ids

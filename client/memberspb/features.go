@@ -6,7 +6,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/kvorum/kvorum/internal/util/protofield"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // featuresField is a field that Kvorum adds to etcd's StatusResponse. It holds Features as JSON.
@@ -26,12 +26,12 @@ type Features struct {
 // SetFeatures attaches the feature level to a status response.
 func SetFeatures(s *pb.StatusResponse, f Features) {
 	text, _ := json.Marshal(f) // cannot fail for integers and booleans
-	protofield.AddUnknown(s, featuresField, text)
+	wire.AddUnknown(s, featuresField, text)
 }
 
 // FeaturesOf returns the value attached by SetFeatures. ok is false for etcd and for Kvorum
 // releases that have no feature level.
 func FeaturesOf(s *pb.StatusResponse) (f Features, ok bool) {
-	err := json.Unmarshal(protofield.Unknown(s, featuresField), &f)
+	err := json.Unmarshal(wire.Unknown(s, featuresField), &f)
 	return f, err == nil
 }

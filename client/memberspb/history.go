@@ -6,7 +6,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/kvorum/kvorum/internal/util/protofield"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // historyField is a field that Kvorum adds to etcd's StatusResponse. It holds History as JSON.
@@ -34,12 +34,12 @@ type Conflict struct {
 // SetHistory attaches a member's history to a status response.
 func SetHistory(s *pb.StatusResponse, h History) {
 	text, _ := json.Marshal(h) // cannot fail for strings and integers
-	protofield.AddUnknown(s, historyField, text)
+	wire.AddUnknown(s, historyField, text)
 }
 
 // HistoryOf returns the value attached by SetHistory. ok is false for etcd, and for Kvorum releases
 // up to 0.2.0.
 func HistoryOf(s *pb.StatusResponse) (h History, ok bool) {
-	err := json.Unmarshal(protofield.Unknown(s, historyField), &h)
+	err := json.Unmarshal(wire.Unknown(s, historyField), &h)
 	return h, err == nil
 }

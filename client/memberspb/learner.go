@@ -4,7 +4,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/kvorum/kvorum/internal/util/protofield"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // learnsField is a bool field that Kvorum adds to etcd's Member message. It marks a member that was
@@ -20,5 +20,5 @@ func SetLearns(m *pb.Member) {
 
 // Learns reports whether m is a learner, either explicitly or pending automatic promotion.
 func Learns(m *pb.Member) bool {
-	return m.GetIsLearner() || protofield.HasUnknown(m, learnsField)
+	return m.GetIsLearner() || wire.HasUnknown(m, learnsField)
 }

@@ -4,7 +4,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/kvorum/kvorum/internal/util/protofield"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // machineField is a bool field that Kvorum adds to MemberAddRequest. Programs that do not know it
@@ -20,5 +20,5 @@ func SetAddsMachine(req *pb.MemberAddRequest) {
 
 // AddsMachine reports whether SetAddsMachine has marked the request.
 func AddsMachine(req *pb.MemberAddRequest) bool {
-	return protofield.HasUnknown(req, machineField)
+	return wire.HasUnknown(req, machineField)
 }

@@ -6,7 +6,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/kvorum/kvorum/internal/util/protofield"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // migrationField is a field that Kvorum adds to etcd's StatusResponse. It holds Migration as JSON.
@@ -57,12 +57,12 @@ type MigrationMember struct {
 // SetMigration attaches the progress of a migration to a status response.
 func SetMigration(s *pb.StatusResponse, m Migration) {
 	text, _ := json.Marshal(m) // cannot fail for strings and booleans
-	protofield.AddUnknown(s, migrationField, text)
+	wire.AddUnknown(s, migrationField, text)
 }
 
 // MigrationOf returns the value attached by SetMigration. ok is false for etcd, and for a Kvorum
 // member that never belonged to an etcd cluster.
 func MigrationOf(s *pb.StatusResponse) (m Migration, ok bool) {
-	err := json.Unmarshal(protofield.Unknown(s, migrationField), &m)
+	err := json.Unmarshal(wire.Unknown(s, migrationField), &m)
 	return m, err == nil
 }

@@ -6,7 +6,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/kvorum/kvorum/internal/util/protofield"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // transfersField is a field that Kvorum adds to etcd's StatusResponse. It holds a JSON array of
@@ -32,12 +32,12 @@ func SetSnapshotTransfers(s *pb.StatusResponse, transfers []SnapshotTransfer) {
 	if err != nil || len(transfers) == 0 { // only NaN and infinity cannot be encoded
 		return
 	}
-	protofield.AddUnknown(s, transfersField, text)
+	wire.AddUnknown(s, transfersField, text)
 }
 
 // SnapshotTransfersOf returns the transfers attached by SetSnapshotTransfers.
 func SnapshotTransfersOf(s *pb.StatusResponse) (transfers []SnapshotTransfer) {
-	if json.Unmarshal(protofield.Unknown(s, transfersField), &transfers) != nil {
+	if json.Unmarshal(wire.Unknown(s, transfersField), &transfers) != nil {
 		return nil
 	}
 	return transfers

@@ -4,7 +4,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/kvorum/kvorum/internal/util/protofield"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // warningField is a string field that Kvorum adds to etcd's StatusResponse. It is separate from
@@ -13,10 +13,10 @@ const warningField protowire.Number = 103
 
 // SetWarning attaches a problem that does not keep the member from serving requests.
 func SetWarning(s *pb.StatusResponse, text string) {
-	protofield.AddUnknown(s, warningField, []byte(text))
+	wire.AddUnknown(s, warningField, []byte(text))
 }
 
 // WarningOf returns the text attached by SetWarning, or "" if there is none.
 func WarningOf(s *pb.StatusResponse) string {
-	return string(protofield.Unknown(s, warningField))
+	return string(wire.Unknown(s, warningField))
 }

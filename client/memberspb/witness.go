@@ -7,7 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/kvorum/kvorum/internal/util/protofield"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // witnessField is a field that Kvorum adds to etcd's StatusResponse. It holds a Witness as JSON.
@@ -49,11 +49,11 @@ func SetWitness(s *pb.StatusResponse, w Witness) {
 	if err != nil {
 		return // only for times beyond the year 9999
 	}
-	protofield.AddUnknown(s, witnessField, text)
+	wire.AddUnknown(s, witnessField, text)
 }
 
 // WitnessOf returns the status attached by SetWitness. ok is false if there is none.
 func WitnessOf(s *pb.StatusResponse) (w Witness, ok bool) {
-	text := protofield.Unknown(s, witnessField)
+	text := wire.Unknown(s, witnessField)
 	return w, text != nil && json.Unmarshal(text, &w) == nil
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // call is one call of Lock, Campaign or Queue.
@@ -55,7 +55,7 @@ func (s *Session) endCall(ctx context.Context, c *call, err error) (*Turn, error
 		cleanupErr = errors.Join(cleanupErr, sweepErr)
 	}
 	if cleanupErr != nil {
-		chans.Signal(s.cleanupFailed)
+		wait.Signal(s.cleanupFailed)
 	}
 	switch {
 	case err == nil:

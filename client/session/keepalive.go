@@ -8,7 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // ErrNoLease is returned when a lease does not exist.
@@ -114,7 +114,7 @@ func (k renewer) run(
 			}
 			pause = min(time.Until(sentAt.Add(retryDelay)), time.Until(k.deadline))
 		}
-		if !retry.For(ctx, pause) {
+		if !wait.For(ctx, pause) {
 			return ctx.Err()
 		}
 	}

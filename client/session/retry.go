@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // kvClient is the subset of client.Client that this package uses.
@@ -45,7 +45,7 @@ func (a retrier) retry(ctx context.Context, do func(context.Context) error) erro
 		if err == nil || ctx.Err() == nil && !isRetryable(err) {
 			return err
 		}
-		if !retry.For(ctx, retryDelay) {
+		if !wait.For(ctx, retryDelay) {
 			return context.Cause(ctx)
 		}
 	}

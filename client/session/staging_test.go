@@ -17,7 +17,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 func mustLock(t *testing.T, s *Session) *Turn {
@@ -140,7 +140,7 @@ func TestDelayedRequestKeepsALockOfAnotherAPI(t *testing.T) {
 			if applied == "after" {
 				cluster.deliver(t)
 			}
-			retry.For(t.Context(), time.Minute)
+			wait.For(t.Context(), time.Minute)
 			cluster.expireStagingLeases(s)
 			if queue := cluster.queue(); !slices.Equal(queue, []int64{token}) {
 				t.Errorf("applied %s: the queue is %v, want only %d", applied, queue, token)
@@ -207,7 +207,7 @@ func TestStagingLeaseIsReusedAndRevoked(t *testing.T) {
 			mustLeave(t, mustLock(t, s))
 		}
 		wantLeases(2, "after three locks")
-		retry.For(t.Context(), DefaultTTL/2)
+		wait.For(t.Context(), DefaultTTL/2)
 		mustLeave(t, mustLock(t, s))
 		wantLeases(3, "after half of the TTL")
 		if err := s.Close(); err != nil {
@@ -281,7 +281,7 @@ func TestRevocationOutlastsTheCall(t *testing.T) {
 		cluster.unknown = 1
 		startCall(t, s, joinLock)()
 		before := cluster.queue()
-		retry.For(t.Context(), time.Minute)
+		wait.For(t.Context(), time.Minute)
 		if after := cluster.queue(); len(before) != 1 || len(after) != 0 {
 			t.Errorf("the queue is %v after the call, and %v a minute later", before, after)
 		}
@@ -328,14 +328,14 @@ func send[R any](s *lossyStore, apply func() (*R, error)) (*R, error) {
 	switch s.intN(9) {
 	case 0:
 		s.inFlight.Go(func() {
-			retry.For(context.Background(), s.duration(10*time.Second))
+			wait.For(context.Background(), s.duration(10*time.Second))
 			_, _ = apply()
 		})
 	case 1:
 		_, _ = apply()
 	case 2:
 	default:
-		defer retry.For(context.Background(), s.duration(100*time.Millisecond))
+		defer wait.For(context.Background(), s.duration(100*time.Millisecond))
 		return apply()
 	}
 	return nil, client.ErrUnknown
@@ -373,7 +373,7 @@ func TestLocksOnALossyNetwork(t *testing.T) {
 				}
 			}
 			workers.Wait()
-			retry.For(t.Context(), time.Minute)
+			wait.For(t.Context(), time.Minute)
 			cluster.inFlight.Wait()
 			if keys := cluster.queue(); len(keys) > 0 {
 				t.Errorf("seed %d: keys with the tokens %v remain", seed, keys)
@@ -393,7 +393,7 @@ func (s *lossyStore) lockOnce(ctx context.Context, session *Session) error {
 		return err
 	}
 	defer lock.Leave(short) // the session completes a release that fails
-	retry.For(ctx, s.duration(time.Second))
+	wait.For(ctx, s.duration(time.Second))
 	if queue := s.queue(); slices.Index(queue, lock.Token) != 0 {
 		return fmt.Errorf("the holder has token %d, but the queue is %v", lock.Token, queue)
 	}

@@ -8,7 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // ErrDeleted is returned when a Turn's key no longer exists, so its queue position is lost.
@@ -190,7 +190,7 @@ func (t *Turn) Leave(ctx context.Context) error {
 	}
 	err := t.deleteKey(ctx)
 	if err != nil {
-		chans.Signal(t.session.cleanupFailed)
+		wait.Signal(t.session.cleanupFailed)
 	}
 	return err
 }

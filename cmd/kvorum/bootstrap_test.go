@@ -13,7 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/admincmd"
 	"github.com/kvorum/kvorum/internal/ops/devcluster"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // TestBootstrapExpect starts three members that have only a discovery source. They must form one
@@ -129,7 +129,7 @@ func awaitVoters(t *testing.T, at string, want int) map[string]memberops.Member 
 		if len(voters) == want && len(list) == want {
 			return voters
 		}
-		if !retry.For(t.Context(), 20*time.Millisecond) {
+		if !wait.For(t.Context(), 20*time.Millisecond) {
 			t.Fatalf("the cluster never reached %d voters: %v", want, r)
 		}
 	}
@@ -178,7 +178,7 @@ func TestJoin(t *testing.T) {
 			"--endpoints="+a.client+","+b.client, "--name=d", "--timeout=20s")
 	}()
 	for !strings.Contains(runLine(t, "", "member", "list", "--endpoints="+a.client).out, peerD) {
-		if !retry.For(t.Context(), 20*time.Millisecond) {
+		if !wait.For(t.Context(), 20*time.Millisecond) {
 			t.Fatal("the replacement was never added")
 		}
 	}
@@ -369,7 +369,7 @@ func TestWipedAndReplaced(t *testing.T) {
 				"--timeout=20s")
 		}()
 		for !strings.Contains(runLine(t, "", "member", "list", endpoints).out, "(not started)") {
-			if !retry.For(t.Context(), 20*time.Millisecond) {
+			if !wait.For(t.Context(), 20*time.Millisecond) {
 				t.Fatal("the replacement was never added")
 			}
 		}

@@ -15,13 +15,13 @@ import (
 
 	"github.com/kvorum/kvorum/internal/testutil/divergetest"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // awaitResult repeats a command until it has the exit status and its output contains the text.
 func awaitResult(t *testing.T, status int, args []string, text string) {
 	t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); ; retry.For(t.Context(), 50*time.Millisecond) {
+	for deadline := time.Now().Add(2 * time.Minute); ; wait.For(t.Context(), 50*time.Millisecond) {
 		r := runLine(t, "", args...)
 		if r.status == status && strings.Contains(r.out+r.errOut, text) {
 			return

@@ -23,8 +23,8 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/feature/logical"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // TestCredentials follows each credential of the example cluster through its issue, renewal, leak
@@ -481,7 +481,7 @@ func (d *credentialDrill) writeForAWhile(ctx context.Context, endpoints []string
 		if err != nil {
 			return err
 		}
-		retry.For(ctx, 30*time.Millisecond)
+		wait.For(ctx, 30*time.Millisecond)
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/raftadmin"
 	"github.com/kvorum/kvorum/internal/api/raftadmin/raftadminpb"
-	"github.com/kvorum/kvorum/internal/cli/toolcmd/raftadminclient"
+	"github.com/kvorum/kvorum/internal/cli/toolcmd"
 )
 
 // fakeAdmin is a RaftAdmin server that records its requests. Successive operations fail with the
@@ -86,13 +86,13 @@ func (f *fakeAdmin) begin(what string) (*raftadminpb.Future, error) {
 func (f *fakeAdmin) AddVoter(
 	_ context.Context, r *raftadminpb.AddVoterRequest,
 ) (*raftadminpb.Future, error) {
-	return f.begin("AddVoter " + raftadminclient.Text(r.ProtoReflect()))
+	return f.begin("AddVoter " + toolcmd.Text(r.ProtoReflect()))
 }
 
 func (f *fakeAdmin) ApplyLog(
 	_ context.Context, r *raftadminpb.ApplyLogRequest,
 ) (*raftadminpb.Future, error) {
-	return f.begin("ApplyLog " + raftadminclient.Text(r.ProtoReflect()))
+	return f.begin("ApplyLog " + toolcmd.Text(r.ProtoReflect()))
 }
 
 func (f *fakeAdmin) LeadershipTransfer(
@@ -246,8 +246,8 @@ func TestRaftadminUsageErrors(t *testing.T) {
 			t.Errorf("%s: want %q, got\n%v", c.args, c.want, r)
 		}
 	}
-	for _, m := range raftadminclient.Methods() {
-		if raftadminclient.Help[string(m.Name())] == "" {
+	for _, m := range toolcmd.Methods() {
+		if toolcmd.Help[string(m.Name())] == "" {
 			t.Errorf("%s has no help", m.Name())
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/servecmd"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // stableLeader overrides the election timeout of newMember, so that a slow fsync or a short stall
@@ -146,7 +146,7 @@ func TestRecoverWithWitness(t *testing.T) {
 	share, place := filepath.Join(dir, "witness"), filepath.Join(dir, "archive")
 	await := func(s *served, status int, text string) {
 		t.Helper()
-		for ; t.Context().Err() == nil; retry.For(t.Context(), 10*time.Millisecond) {
+		for ; t.Context().Err() == nil; wait.For(t.Context(), 10*time.Millisecond) {
 			r := runLine(t, "", s.command("witness", "status")...)
 			if r.status == status && strings.Contains(r.out+r.errOut, text) {
 				return
@@ -219,7 +219,7 @@ func TestRecoverWithWaitingMembers(t *testing.T) {
 	b.args[len(b.args)-1] = fmt.Sprintf("--initial-cluster=b=%s,a=%s", b.peerURL(), a.peerURL())
 	b.run(t)
 	for !strings.Contains(runLine(t, "", c.recoverWith("--dry-run")...).out, "for autopilot") {
-		if len(b.result) > 0 || !retry.For(t.Context(), 10*time.Millisecond) {
+		if len(b.result) > 0 || !wait.For(t.Context(), 10*time.Millisecond) {
 			t.Fatalf("b is never reported as waiting:\n%s", b.log)
 		}
 	}
@@ -244,7 +244,7 @@ func TestLeaderPriority(t *testing.T) {
 	})
 	awaitLeader := func(name string, client string) {
 		for !strings.Contains(runLine(t, "", a.command("leader", "-o=json")...).out, client) {
-			if !retry.For(t.Context(), 10*time.Millisecond) {
+			if !wait.For(t.Context(), 10*time.Millisecond) {
 				t.Fatalf("%s never became the leader", name)
 			}
 		}

@@ -20,7 +20,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 var (
@@ -152,7 +152,7 @@ func awaitOutput(t *testing.T, text string, args ...string) {
 		if r.status == 0 && strings.Contains(r.out, text) {
 			return
 		}
-		if !retry.For(ctx, 50*time.Millisecond) {
+		if !wait.For(ctx, 50*time.Millisecond) {
 			t.Fatalf("%q: want %q, got\n%v", args, text, r)
 		}
 	}

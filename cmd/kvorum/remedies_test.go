@@ -20,8 +20,8 @@ import (
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/textutil"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // securedCluster has three members with configuration files, mutual TLS and authentication.
@@ -83,7 +83,7 @@ func (c *securedCluster) as(user, line string) []string {
 
 // remedy waits for a finding that has a command, and returns the command.
 func (c *securedCluster) remedy(code health.Code, flags string) string {
-	for deadline := time.Now().Add(2 * time.Minute); ; retry.For(c.t.Context(), time.Second/10) {
+	for deadline := time.Now().Add(2 * time.Minute); ; wait.For(c.t.Context(), time.Second/10) {
 		r := runLine(c.t, "", c.as("root", "status -o json "+flags)...)
 		var rows []memberops.Status
 		_ = json.Unmarshal([]byte(r.out), &rows) // there are none while the member starts
@@ -104,7 +104,7 @@ func (c *securedCluster) remedy(code health.Code, flags string) string {
 // pattern. On a busy machine, an election can fail an attempt.
 func (c *securedCluster) paste(line, pattern string) {
 	c.t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; retry.For(c.t.Context(), time.Second/2) {
+	for deadline := time.Now().Add(time.Minute); ; wait.For(c.t.Context(), time.Second/2) {
 		cmd := exec.CommandContext(c.t.Context(), "sh", "-c", line+"; echo exit $?")
 		cmd.Dir, cmd.Stdin = c.t.TempDir(), strings.NewReader("pw\n")
 		out, err := cmd.CombinedOutput()

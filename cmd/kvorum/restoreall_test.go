@@ -11,7 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // eventually repeats a command until it succeeds with output that contains text.
@@ -22,7 +22,7 @@ func eventually(t *testing.T, args []string, text string) {
 		if r.status == 0 && strings.Contains(r.out, text) {
 			return
 		}
-		if !retry.For(t.Context(), 20*time.Millisecond) {
+		if !wait.For(t.Context(), 20*time.Millisecond) {
 			t.Fatal(r)
 		}
 	}

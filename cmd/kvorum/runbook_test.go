@@ -16,7 +16,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // runbookPages are the pages of docs/operations whose commands are executed. The pages of one
@@ -249,7 +249,7 @@ func (c *exampleCluster) runBlock(b shellBlock) {
 		deadline := time.Now().Add(time.Minute)
 		out, err := c.run(host, b.script)
 		for err != nil && b.has("wait") && time.Now().Before(deadline) {
-			retry.For(c.t.Context(), 200*time.Millisecond)
+			wait.For(c.t.Context(), 200*time.Millisecond)
 			out, err = c.run(host, b.script)
 		}
 		if err != nil {

@@ -17,11 +17,11 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 func TestServeRejectsFlags(t *testing.T) {
-	many := make([]string, address.MaxMembers+1)
+	many := make([]string, netutil.MaxMembers+1)
 	for i := range many {
 		many[i] = fmt.Sprintf("m%d=http://h:%d", i, i+1)
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // TestRestoreOnlyTheRoot makes an operator's mistakes on the way. The tenant must survive them all.
@@ -44,7 +44,7 @@ func TestRestoreOnlyTheRoot(t *testing.T) {
 		if len(a.result) > 0 || strings.Contains(a.log.String(), "found no cluster") {
 			t.Fatalf("the member did not wait:\n%s", a.log)
 		}
-		retry.For(t.Context(), 10*time.Millisecond)
+		wait.For(t.Context(), 10*time.Millisecond)
 	}
 	expect(t, exitUsage, append(setAside, "--all"), "stop the member")
 	a.halt()

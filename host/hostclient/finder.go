@@ -19,7 +19,7 @@ import (
 
 	"github.com/kvorum/kvorum/host/hostpb"
 	"github.com/kvorum/kvorum/host/multi"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // finderScheme is the URL scheme of a finder's target, which wraps the target passed to Dial.
@@ -190,7 +190,7 @@ func (f *finder) fetchMembers(ctx context.Context, discovered []string) ([]strin
 	resp, err := host.Members(withGroup(ctx, group), &hostpb.MembersRequest{})
 	// Each attempt goes to the next address, which matters if one belongs to another group.
 	for range len(discovered) {
-		if status.Code(err) == codes.Unavailable && retry.For(ctx, minBackoff) {
+		if status.Code(err) == codes.Unavailable && wait.For(ctx, minBackoff) {
 			resp, err = host.Members(withGroup(ctx, group), &hostpb.MembersRequest{})
 		}
 	}

@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/grpc/resolver"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // refreshInterval is how often the member list is refreshed while nothing fails.
@@ -29,7 +29,7 @@ func newRefresher(f *finder, target resolver.Resolver) refresher {
 			case <-time.After(refreshInterval):
 			case <-ctx.Done():
 			}
-			if !retry.For(ctx, discoverInterval) {
+			if !wait.For(ctx, discoverInterval) {
 				return
 			}
 			f.discover(ctx)

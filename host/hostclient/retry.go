@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/host/hostpb"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Retry policies: after any transient failure, or only if the call certainly had no effect.
@@ -41,7 +41,7 @@ func (c *Client) retry(ctx context.Context, call attempt, when bool) error {
 	defer refresh.Stop()
 	uncertain := false   // an attempt may have had an effect
 	var otherGroup error // the last rejection by another group, unless the client's responded since
-	backoff := retry.Backoff{Min: minBackoff, Max: maxBackoff, Jitter: true}
+	backoff := wait.Backoff{Min: minBackoff, Max: maxBackoff, Jitter: true}
 	for {
 		var header, trailer metadata.MD
 		refresh.Reset(discoverInterval)

@@ -6,7 +6,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
 )
@@ -27,9 +26,9 @@ func restrictHint(cmd *cobra.Command, err error) error {
 	return cmdutil.HintedError{Err: err, Hint: hint}
 }
 
-// explainFlag is suggest.Flag, but also recognizes a member's flag that is passed to "kvorum up".
+// explainFlag is cmdutil.SuggestFlag, but also recognizes a member's flag that is passed to "kvorum up".
 func explainFlag(cmd *cobra.Command, err error) error {
-	return suggest.Flag(cmd, err, func(name string) string {
+	return cmdutil.SuggestFlag(cmd, err, func(name string) string {
 		f := config.Lookup(name)
 		if cmd.Name() != "up" || f == nil {
 			return ""

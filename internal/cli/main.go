@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
@@ -63,7 +62,7 @@ func Run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 	root.SetOut(out)
 	root.SetErr(errOut)
 	cmd, err := root.ExecuteContextC(ctx)
-	if typeset := suggest.Typeset(args); typeset != "" && usage.Is(err) {
+	if typeset := cmdutil.Typeset(args); typeset != "" && usage.Is(err) {
 		err = usage.Errorf("%w%s", err, typeset)
 	}
 	return cmdutil.Report(errOut, restrictHint(cmd, err))

@@ -14,7 +14,6 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/migratecmd"
 	"github.com/kvorum/kvorum/internal/cli/servecmd"
 	"github.com/kvorum/kvorum/internal/cli/statuscmd"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/cli/toolcmd"
 	"github.com/kvorum/kvorum/internal/node/daemon"
 )
@@ -38,7 +37,7 @@ Exit status: 0 on success, 1 on failure, 2 on a usage error.`,
 			if version {
 				return nil
 			}
-			return suggest.Commands(cmd, args)
+			return cmdutil.SuggestCommands(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if !version {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
@@ -19,7 +19,7 @@ func newVersionCommand() *cobra.Command {
 cluster, use "kvorum status".`,
 		Example: `  kvorum version
   kvorum version -o json`,
-		Args: suggest.Exact(),
+		Args: cmdutil.ExactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if output.JSON() {
 				return terminal.PrintJSON(cmd.OutOrStdout(), daemon.ReadBuild())

@@ -7,7 +7,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/addressbook"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/transport"
 )
@@ -31,7 +31,7 @@ type addressBook struct {
 
 // update sets the transport's peers and their URLs from a new member table.
 func (b *addressBook) update(t store.MemberTable) {
-	chans.Signal(b.changed)
+	wait.Signal(b.changed)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.table = t; b.book != nil { // otherwise start calls update again

@@ -21,7 +21,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -172,7 +172,7 @@ func checkRaised(t *testing.T, from archive.Store, revision int64, want string) 
 // waitTried blocks until the status includes the result of a restore test.
 func (s *Server) waitTried(ctx context.Context) error {
 	for s.Archiver.Status().Tried == (archive.Tried{}) {
-		if !retry.For(ctx, time.Millisecond) {
+		if !wait.For(ctx, time.Millisecond) {
 			return context.Cause(ctx)
 		}
 	}

@@ -18,7 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/space"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
 	"github.com/kvorum/kvorum/internal/member/upgrade"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica"
 	record "github.com/kvorum/kvorum/replica/witness"
 )
@@ -117,7 +117,7 @@ func (s *Server) observeProcess() (all []health.Observation) {
 	observe(health.BackupDisabled, s.formerArchive != "")
 	observe(health.Rehearsal, s.cfg.Logical == nil && s.Rehearsal())
 	observe(health.Migrating, s.Local.Etcd() != nil)
-	if err := durable.CheckPinned(s.cfg.FS); err != nil {
+	if err := disk.CheckPinned(s.cfg.FS); err != nil {
 		all = append(all, health.Observation{Code: health.DataHidden, Detail: err.Error()})
 	}
 	return all

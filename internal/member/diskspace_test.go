@@ -21,7 +21,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -32,12 +32,12 @@ var (
 
 // smallDisk is the simulated disk of a member whose buffers are scaled down to match.
 type smallDisk struct {
-	*disk.FS
+	*simdisk.FS
 	failure atomic.Pointer[error] // with which the database would have ended the process
 }
 
 func newSmallDisk(sizeBytes int64) *smallDisk {
-	return &smallDisk{FS: disk.New(disk.Options{LimitBytes: sizeBytes})}
+	return &smallDisk{FS: simdisk.New(simdisk.Options{LimitBytes: sizeBytes})}
 }
 
 func (d *smallDisk) configure(cfg *Config) {
@@ -408,10 +408,10 @@ func TestFailedWritesWaitForSpace(t *testing.T) {
 			t.Parallel()
 			c := newSmallCluster(t, withDefaults, 64<<20)
 			var failures atomic.Int64
-			c.disks[0].SetHook(func(op disk.Op) error {
+			c.disks[0].SetHook(func(op simdisk.Op) error {
 				// The names of tables and segments start with a digit.
 				isAffected := strings.HasSuffix(op.Path, suffix) && path.Base(op.Path)[0] == '0'
-				if op.Kind == disk.OpWrite && isAffected && failures.Add(1) <= 2 {
+				if op.Kind == simdisk.OpWrite && isAffected && failures.Add(1) <= 2 {
 					return syscall.ENOSPC
 				}
 				return nil

@@ -16,7 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -42,7 +42,7 @@ func openMigrated(t *testing.T, release, flag string) *Server {
 	ctx, cancel := context.WithTimeout(auth.Internal(t.Context()), time.Minute)
 	defer cancel()
 	for <-s.Ready(); s.store.AwaitsHashReset(); {
-		if !retry.For(ctx, 5*time.Millisecond) {
+		if !wait.For(ctx, 5*time.Millisecond) {
 			t.Fatal("the migration does not complete")
 		}
 	}

@@ -19,7 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/member/handshake"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/testutil/readfault"
+	"github.com/kvorum/kvorum/internal/testutil/faultfs"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -367,7 +367,7 @@ func TestJoinerIsLeftBehind(t *testing.T) {
 }
 
 func TestReadErrorForcesNoEmptyCluster(t *testing.T) {
-	for fault := range readfault.Each() {
+	for fault := range faultfs.EachReadFault() {
 		fs := vfs.NewMem()
 		s, err := Open(Config{DataDir: "data", FS: fault.On(fs), ForceNewCluster: true})
 		if err == nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/engine"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -101,7 +101,7 @@ func (s *Server) publish(ctx context.Context) bool {
 			s.cfg.Logger.Warn("failed to publish local member to cluster; retrying", "error", err,
 				"peer-urls", s.cfg.InitialCluster[s.cfg.Name], "hint", s.publishHint())
 		}
-		if !retry.For(ctx, s.cfg.electionTimeout()) {
+		if !wait.For(ctx, s.cfg.electionTimeout()) {
 			return false
 		}
 	}

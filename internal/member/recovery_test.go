@@ -14,13 +14,13 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
 // soleMember returns a member on a simulated disk that has acknowledged one put.
 func soleMember(t *testing.T) *liveMember {
-	m := (&live{t: t}).bootstrap(func(cfg *Config) { cfg.FS = disk.New(disk.Options{}) })[0]
+	m := (&live{t: t}).bootstrap(func(cfg *Config) { cfg.FS = simdisk.New(simdisk.Options{}) })[0]
 	waitFor(t, "the feature level, whose rise is flushed", func() bool {
 		return m.Local.FeatureLevel() == store.MaxFeatureLevel
 	})
@@ -32,7 +32,7 @@ func soleMember(t *testing.T) *liveMember {
 func TestRecoveryReplaysBeyondTheCommitIndex(t *testing.T) {
 	t.Parallel()
 	m := soleMember(t)
-	fs := m.cfg.FS.(*disk.FS).Crash(rand.New(rand.NewPCG(1, 2)), disk.KeepAll)
+	fs := m.cfg.FS.(*simdisk.FS).Crash(rand.New(rand.NewPCG(1, 2)), simdisk.KeepAll)
 	log, err := raftlog.Open(raftlog.Options{
 		FS: fs, Dir: m.dir.LogPath(),
 		Identity: raftlog.Identity{Cluster: m.Local.ClusterID(), Member: m.Local.ID()},
@@ -96,7 +96,7 @@ func TestReadErrorsOnAllMembersPass(t *testing.T) {
 		})
 	})
 	for _, m := range c.members {
-		m.cfg.FS.(*disk.FS).SetHook(nil)
+		m.cfg.FS.(*simdisk.FS).SetHook(nil)
 	}
 	for _, m := range c.members {
 		waitFor(t, "a write", func() bool { return c.write(m, 2) == nil && c.read(m, 0) == nil })

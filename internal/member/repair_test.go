@@ -23,7 +23,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/member/maintenance"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -57,7 +57,7 @@ func startTrial(t *testing.T, seed uint64, tune func(*Config)) *trial {
 		}
 	})
 	configure := func(cfg *Config) {
-		cfg.FS = disk.New(disk.Options{})
+		cfg.FS = simdisk.New(simdisk.Options{})
 		cfg.Logger = slog.New(slog.NewTextHandler(log, nil)).With("at", cfg.Name)
 		cfg.Store = store.Options{
 			MemTableBytes: 256 << 10, BlockCacheBytes: 1, ValueCacheBytes: 1, SummaryBytes: 1,
@@ -144,9 +144,9 @@ func (m *liveMember) filesOf(text string) (paths []string) {
 
 // failReads makes the files unreadable whose paths contain a text.
 func (m *liveMember) failReads(text string) {
-	m.cfg.FS.(*disk.FS).SetHook(func(op disk.Op) error {
-		if op.Kind == disk.OpRead && strings.Contains(op.Path, text) {
-			return disk.ErrInput
+	m.cfg.FS.(*simdisk.FS).SetHook(func(op simdisk.Op) error {
+		if op.Kind == simdisk.OpRead && strings.Contains(op.Path, text) {
+			return simdisk.ErrInput
 		}
 		return nil
 	})
@@ -154,7 +154,7 @@ func (m *liveMember) failReads(text string) {
 
 // corrupt damages one kind of file. It affects all files of that kind, because some are obsolete.
 func (c *trial) corrupt(m *liveMember) {
-	fs := m.cfg.FS.(*disk.FS)
+	fs := m.cfg.FS.(*simdisk.FS)
 	kind := []string{".sst", ".sst", ".sst", ".sst", "MANIFEST", "CURRENT"}[c.rng.IntN(6)]
 	paths, how := m.filesOf(kind), c.rng.IntN(5)
 	if kind == ".sst" && c.rng.IntN(3) > 0 { // only the values, so that the database still opens

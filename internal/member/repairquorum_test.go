@@ -11,7 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 )
 
 // suspend restarts members without the file that names their databases.
@@ -79,7 +79,7 @@ func TestLastCopyWithUnreadableLog(t *testing.T) {
 		live: live{t: t}, rng: rand.New(rand.NewPCG(1, 2)),
 		values: map[string]string{}, unknown: map[string][]string{},
 	}
-	fs := disk.New(disk.Options{})
+	fs := simdisk.New(simdisk.Options{})
 	m := c.bootstrap(func(cfg *Config) { cfg.FS = fs })[0]
 	for i := range 100 {
 		if waitFor(t, "a write", func() bool { return c.write(m, 1) == nil }); i == 90 {
@@ -99,7 +99,7 @@ func TestLastCopyWithUnreadableLog(t *testing.T) {
 	}
 
 	crashed := &liveMember{Server: m.Server, cfg: m.cfg}
-	crashed.cfg.FS = fs.Crash(c.rng, disk.KeepAll)
+	crashed.cfg.FS = fs.Crash(c.rng, simdisk.KeepAll)
 	crashed.failReads(first)
 	mustSucceed(t)(restore.Survivor{
 		DataDir: m.cfg.DataDir, PeerURLs: m.cfg.InitialCluster[m.cfg.Name],
@@ -108,7 +108,7 @@ func TestLastCopyWithUnreadableLog(t *testing.T) {
 		Plan:   &restore.Plan{Stores: []*restore.Store{{Action: restore.Restore}}},
 		Source: restore.Salvage{Directory: restore.Directory{Path: m.cfg.DataDir}},
 	}))
-	crashed.cfg.FS.(*disk.FS).SetHook(nil)
+	crashed.cfg.FS.(*simdisk.FS).SetHook(nil)
 	m = c.reopen(crashed)
 	waitFor(t, "a read", func() bool { return c.read(m, 1) == nil })
 }

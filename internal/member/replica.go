@@ -11,7 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/snapshotrate"
 	"github.com/kvorum/kvorum/internal/raft/engine"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/dnscache"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/raftlog"
 	"github.com/kvorum/kvorum/replica/transport"
@@ -56,7 +56,7 @@ func (s *Server) openReplica(
 	listeners []net.Listener, create bool, alone *replica.Alone,
 ) (*replica.Member, *transport.GRPC, error) {
 	peering := Logical{Dial: func(ctx context.Context, address string) (net.Conn, error) {
-		return dnscache.Dial(ctx, &s.cfg.PeerDialer, "tcp", address)
+		return netutil.Dial(ctx, &s.cfg.PeerDialer, "tcp", address)
 	}}
 	if s.cfg.Logical != nil {
 		peering = *s.cfg.Logical

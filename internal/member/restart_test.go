@@ -20,7 +20,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/access"
 	"github.com/kvorum/kvorum/internal/member/maintenance"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
@@ -32,7 +32,7 @@ type crashingCluster struct {
 
 func newCrashingPair(t *testing.T) *crashingCluster {
 	l := &live{t: t}
-	onDisk := func(cfg *Config) { cfg.FS = disk.New(disk.Options{}) }
+	onDisk := func(cfg *Config) { cfg.FS = simdisk.New(simdisk.Options{}) }
 	p := &crashingCluster{l, l.bootstrap(onDisk, onDisk)}
 	// A starting member proposes entries. One that follows the test's last entry would store the
 	// commit that cutPower must lose.
@@ -49,7 +49,7 @@ func newCrashingPair(t *testing.T) *crashingCluster {
 // the last entry's commit.
 func (p *crashingCluster) cutPower() *liveMember {
 	for _, m := range p.members {
-		m.cfg.FS = m.cfg.FS.(*disk.FS).Crash(rand.New(rand.NewPCG(1, 2)), disk.Loss{})
+		m.cfg.FS = m.cfg.FS.(*simdisk.FS).Crash(rand.New(rand.NewPCG(1, 2)), simdisk.Loss{})
 	}
 	for _, m := range p.members {
 		mustSucceed(p.t)(nil, m.Close())
@@ -235,7 +235,7 @@ func TestFailedReplayFailsClosed(t *testing.T) {
 	p.propose(enableAuth, putKey, putKey)
 	mustSucceed(t)(nil, p.members[1].Close())
 	m := p.members[0]
-	m.cfg.FS = m.cfg.FS.(*disk.FS).Crash(rand.New(rand.NewPCG(1, 2)), disk.Loss{})
+	m.cfg.FS = m.cfg.FS.(*simdisk.FS).Crash(rand.New(rand.NewPCG(1, 2)), simdisk.Loss{})
 	mustSucceed(t)(nil, m.Close())
 	spoilEntry(t, m, func(data []byte) bool { return bytes.Contains(data, []byte(auth.Root)) })
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // renamesSegments is replica.Config.RenameSegments.
@@ -16,7 +16,7 @@ func (s *Server) renamesSegments() bool {
 // runRenameOldCopies renames the segments in the machine's old copies, which no member opens.
 func (s *Server) runRenameOldCopies(ctx context.Context) {
 	for !s.renamesSegments() {
-		if !retry.For(ctx, time.Second) {
+		if !wait.For(ctx, time.Second) {
 			return
 		}
 	}

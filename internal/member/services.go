@@ -145,7 +145,7 @@ func (s *Server) newMaintenance() *maintenance.Service {
 		Tasks: s.tasks,
 	}
 	service.OpenChecker(integrity.Checker{
-		Schedule: s.cfg.Schedule, Since: s.since, Requested: &s.migrator.CompareKeys,
+		CheckSchedule: s.cfg.CheckSchedule, Since: s.since, Requested: &s.migrator.CompareKeys,
 	})
 	return service
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/admission"
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/member/monitor"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -60,7 +60,7 @@ func (s *Server) storeOptions() store.Options {
 	if l := s.cfg.Logical; l != nil {
 		opts.FS = l.StoreFS(opts.FS)
 	} else {
-		opts.FS = diskspace.Awaiting(opts.FS, s.Disk.AwaitSpace)
+		opts.FS = disk.AwaitingSpace(opts.FS, s.Disk.AwaitSpace)
 	}
 	opts.OpenTables, opts.Sleep = fdlimit.Tables(), time.Sleep
 	limitStore(&opts, s.Admission.Limits())

@@ -16,7 +16,7 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -80,7 +80,7 @@ func awaitWitness(t *testing.T, want string, members ...*liveMember) {
 	defer cancel()
 	for _, m := range members {
 		for !strings.Contains(fmt.Sprintf("%+v", m.Witness.View()), want) {
-			if !retry.For(ctx, 10*time.Millisecond) {
+			if !wait.For(ctx, 10*time.Millisecond) {
 				t.Fatalf("%s reports %+v, want %q", m.cfg.Name, m.Witness.View(), want)
 			}
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -133,7 +133,7 @@ func (e joiner) resolveByDiscovery(ctx context.Context) error {
 	members, err := bootstrap.Registry{
 		Keys: keys, Token: d.Token, Name: e.Server.Name, PeerURLs: own,
 		ID:    member.MemberID(own, d.Token),
-		Parse: address.ParseCluster, RequestTimeout: d.RequestTimeout, Logger: e.Server.Logger,
+		Parse: netutil.ParseCluster, RequestTimeout: d.RequestTimeout, Logger: e.Server.Logger,
 	}.Find(ctx)
 	if err != nil {
 		return bootstrapError(fmt.Errorf("failed to discover members through "+

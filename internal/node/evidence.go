@@ -15,8 +15,8 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/autopilot"
 	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/durable"
-	"github.com/kvorum/kvorum/internal/util/netprobe"
+	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/witness"
@@ -78,7 +78,7 @@ func (e joiner) findEvidence(ctx context.Context, cluster uint64) error {
 	}}}
 	if e.Marker != "" {
 		sources = append(sources, source{"the marker " + e.Marker, func() (bool, error) {
-			return durable.Exists(s.FS, e.Marker)
+			return disk.Exists(s.FS, e.Marker)
 		}})
 	}
 	if s.Witness != "" && cluster != 0 {
@@ -140,7 +140,7 @@ func (e joiner) observeFounders(ctx context.Context, f *lifecycle.Founding, all 
 			if used, responded := e.queryFounder(ctx, all[name]); !responded {
 				silent[i] = name + " at " + strings.Join(all[name], ",")
 				link := e.peerClient().Prober().Probe(ctx, all[name]...)
-				if link.Outcome == netprobe.LargePacketsLost {
+				if link.Outcome == netutil.LargePacketsLost {
 					lossy[i] = silent[i]
 				}
 			} else if used {
@@ -185,7 +185,7 @@ func (c *Config) checkMarker() error {
 		return nil
 	}
 	fs := c.Server.FS
-	exists, err := durable.Exists(fs, c.Marker)
+	exists, err := disk.Exists(fs, c.Marker)
 	if err == nil && !exists {
 		err = datadir.CheckCreate(fs, fs.PathDir(c.Marker))
 	}
@@ -202,10 +202,10 @@ func (c *Config) writeMarker(cluster uint64) error {
 	if c.Marker == "" {
 		return nil
 	}
-	exists, err := durable.Exists(s.FS, c.Marker)
+	exists, err := disk.Exists(s.FS, c.Marker)
 	if err == nil && !exists {
-		if err = durable.MakeDir(s.FS, s.FS.PathDir(c.Marker)); err == nil {
-			err = durable.Replace(s.FS, c.Marker, strings.NewReader(fmt.Sprintf(
+		if err = disk.MakeDir(s.FS, s.FS.PathDir(c.Marker)); err == nil {
+			err = disk.Replace(s.FS, c.Marker, strings.NewReader(fmt.Sprintf(
 				"Member %s of cluster %x has had data in %s.\n", s.Name, cluster, s.DataDir)))
 		}
 	}

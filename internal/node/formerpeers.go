@@ -19,8 +19,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/internal/member"
-	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/bounded"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -94,7 +94,7 @@ func peerWindow(cluster uint64, peerURLs []string) time.Duration {
 
 func isRoutable(peerURL string) bool {
 	u, err := url.Parse(peerURL)
-	return err == nil && !address.IsSocket(u) &&
+	return err == nil && !netutil.IsSocket(u) &&
 		!slices.Contains([]string{"localhost", "127.0.0.1", "::1"}, u.Hostname())
 }
 

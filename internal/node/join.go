@@ -21,7 +21,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
-	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -66,7 +66,7 @@ func (e joiner) joinClient(at []string) (*client.Client, error) {
 	cfg := client.Config{Endpoints: at, User: e.Entry.Join.User, Password: e.Entry.Join.Password}
 	if slices.ContainsFunc(at, func(u string) bool {
 		parsed, err := url.Parse(u)
-		return err == nil && address.Secure(parsed)
+		return err == nil && netutil.Secure(parsed)
 	}) {
 		generated, err := e.Entry.Join.Options.Client()
 		if err != nil {

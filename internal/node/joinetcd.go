@@ -11,8 +11,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/feature/migration/etcdpeer"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // queryTimeout limits the retries of a query to the members of a running cluster, as in etcd.
@@ -24,7 +24,7 @@ func (e joiner) retryQuery(ctx context.Context, query func() (again bool, err er
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(e.Entry.AskMax, queryTimeout))
 	defer cancel()
 	for {
-		if again, err := query(); !again || !retry.For(ctx, joinRetryInterval) {
+		if again, err := query(); !again || !wait.For(ctx, joinRetryInterval) {
 			return err
 		}
 	}

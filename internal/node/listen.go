@@ -18,9 +18,8 @@ import (
 	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/feature/logical"
 	"github.com/kvorum/kvorum/internal/member/admission"
-	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
-	"github.com/kvorum/kvorum/internal/util/netprobe"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -180,8 +179,8 @@ type onlyTLS plainAndTLS
 // of the two uses TLS.
 func otherScheme(u *url.URL) func(*url.URL) bool {
 	return func(v *url.URL) bool {
-		return !address.IsSocket(u) && !address.IsSocket(v) && u.Host == v.Host &&
-			address.Secure(u) != address.Secure(v)
+		return !netutil.IsSocket(u) && !netutil.IsSocket(v) && u.Host == v.Host &&
+			netutil.Secure(u) != netutil.Secure(v)
 	}
 }
 
@@ -197,22 +196,22 @@ func (c *Config) listenAt(
 	listener = t.Options.Shared.Listener(limit(listener))
 	logRejected := tlsconfig.LogRejected(c.Server.Logger, t.rejected)
 	rejected := func(conn *tls.Conn, err error) {
-		if t.kind != "peer" || !netprobe.IsProbe(err) {
+		if t.kind != "peer" || !netutil.IsProbe(err) {
 			logRejected(conn, err)
 		}
 	}
 	switch {
 	case both:
 		return &plainAndTLS{listener, t.server, rejected}, nil
-	case address.Secure(u):
+	case netutil.Secure(u):
 		return &onlyTLS{listener, t.server, rejected}, nil
 	}
 	return listener, nil
 }
 
 func (c *Config) listenRaw(u *url.URL) (net.Listener, error) {
-	if address.IsSocket(u) {
-		return listenSocket(address.SocketPath(u))
+	if netutil.IsSocket(u) {
+		return listenSocket(netutil.SocketPath(u))
 	}
 	options := net.ListenConfig{
 		Control: socketOptions(c.ReusePort, c.ReuseAddress),
@@ -241,8 +240,8 @@ func listenSocket(path string) (net.Listener, error) {
 
 func (c *Config) listenError(flag string, u *url.URL, err error) error {
 	at := u.Host
-	if address.IsSocket(u) {
-		at = address.SocketPath(u)
+	if netutil.IsSocket(u) {
+		at = netutil.SocketPath(u)
 	}
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return usage.Errorf("the address %s is in use: stop the process that is listening on it, "+

@@ -16,7 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/logical"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/admission"
-	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // openMachine prepares the process's part in logical clusters, and connects cfg to it.
@@ -25,7 +25,7 @@ func openMachine(cfg *Config, clients *certificates, leftBehind bool) (*logical.
 	root.Server.InitialCluster = maps.Clone(cfg.Server.InitialCluster)
 	root.Server.Name = cmp.Or(cfg.Server.Name, member.DefaultName)
 	urls := root.logicalURLs()
-	secure := slices.ContainsFunc(urls, address.Secure)
+	secure := slices.ContainsFunc(urls, netutil.Secure)
 	m, err := logical.Open(logical.Config{
 		Root: root.Server, Hosting: cfg.Hosting, LeftBehind: leftBehind,
 		TLS: secure, ClientCerts: secure && clients.Options.RequiresCertificates(),
@@ -48,7 +48,7 @@ func openMachine(cfg *Config, clients *certificates, leftBehind bool) (*logical.
 
 // logicalURLs returns the URLs whose hosts and schemes the ports of logical clusters use.
 func (c *Config) logicalURLs() (urls []*url.URL) {
-	urls = slices.DeleteFunc(slices.Clone(c.Clients), address.IsSocket)
+	urls = slices.DeleteFunc(slices.Clone(c.Clients), netutil.IsSocket)
 	urls = append(urls, c.ClientTLS.urlsOf(c.ClientListeners)...)
 	// A wildcard address excludes all others on the same port.
 	wildcard := func(u *url.URL) bool { return net.ParseIP(u.Hostname()).IsUnspecified() }
@@ -80,7 +80,7 @@ func (c *Config) listenLogical(
 			continue
 		}
 		both := slices.ContainsFunc(urls, func(v *url.URL) bool {
-			return sameHost(v) && address.Secure(v) != address.Secure(u)
+			return sameHost(v) && netutil.Secure(v) != netutil.Secure(u)
 		})
 		at := &url.URL{Scheme: u.Scheme, Host: net.JoinHostPort(u.Hostname(), strconv.Itoa(port))}
 		exclusive := Config{Server: c.Server} // SO_REUSEPORT would hide a conflict

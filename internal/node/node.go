@@ -19,8 +19,8 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
-	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Node is a running member with its listeners and API servers. Its methods are safe for concurrent
@@ -167,7 +167,7 @@ func (n *Node) Done() <-chan struct{} { return n.done }
 // Err returns the reason why the node stopped on its own, such as member.ErrRemoved. It returns nil
 // while the node is running and after a requested shutdown.
 func (n *Node) Err() error {
-	if chans.IsClosed(n.done) {
+	if wait.IsClosed(n.done) {
 		return n.cfg.withAdvice(n.err)
 	}
 	return nil

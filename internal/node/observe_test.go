@@ -14,7 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/testutil/readfault"
+	"github.com/kvorum/kvorum/internal/testutil/faultfs"
 )
 
 func newStarter(fs vfs.FS) *starter {
@@ -28,7 +28,7 @@ func newStarter(fs vfs.FS) *starter {
 
 func TestReadErrorInAnEmptyDirectory(t *testing.T) {
 	for _, autopilot := range []bool{false, true} {
-		for fault := range readfault.Each() {
+		for fault := range faultfs.EachReadFault() {
 			s := newStarter(fault.On(vfs.NewMem()))
 			s.Server.Autopilot = autopilot
 			s.observeDisk(lifecycle.Failure{})
@@ -48,7 +48,7 @@ func TestReadErrorAfterSetAside(t *testing.T) {
 	if err := fs.MkdirAll("data/.autopilot/set-aside-1", 0o700); err != nil {
 		t.Fatal(err)
 	}
-	for fault := range readfault.Each() {
+	for fault := range faultfs.EachReadFault() {
 		s := newStarter(fault.On(fs))
 		s.observeDisk(lifecycle.Failure{})
 		plan := lifecycle.Decide(s.observe(t.Context()).Facts)

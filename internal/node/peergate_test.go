@@ -21,8 +21,8 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // secureCluster has members whose two ports trust one CA. They all run on 127.0.0.1.
@@ -128,7 +128,7 @@ func (s *secureCluster) await(what string, holds func() bool) {
 	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
 	defer cancel()
 	for !holds() {
-		if !retry.For(ctx, 10*time.Millisecond) {
+		if !wait.For(ctx, 10*time.Millisecond) {
 			s.t.Fatal("timed out until", what)
 		}
 	}

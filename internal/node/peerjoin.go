@@ -13,7 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member"
-	"github.com/kvorum/kvorum/internal/util/origin"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // peerJoinPath is where an embedded member serves MemberAdd on its peer port, as long as no member
@@ -31,7 +31,7 @@ type peerJoinResponse struct {
 
 // withPeerJoin adds peerJoinPath to the peer handler of a running member.
 func withPeerJoin(member *member.Server, next http.Handler) http.Handler {
-	join := origin.Guard(jsonHandler(func(ctx context.Context, urls []string) peerJoinResponse {
+	join := netutil.GuardOrigin(jsonHandler(func(ctx context.Context, urls []string) peerJoinResponse {
 		resp, err := member.Cluster.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: urls})
 		if err != nil {
 			return peerJoinResponse{Error: err.Error(), Denied: member.Local.AuthEnabled()}

@@ -12,8 +12,8 @@ import (
 	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/durable"
-	"github.com/kvorum/kvorum/internal/util/origin"
+	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // refusalLifetime is how long a refusal counts after the last poll that repeated it.
@@ -59,7 +59,7 @@ func (p *pollServer) handle(poll autopilot.Poll) autopilot.Request {
 	}
 	m := &p.member
 	r.FreeBytes = -1
-	if disk, err := durable.DiskUsage(m.FS, m.DataDir); err == nil {
+	if disk, err := disk.Usage(m.FS, m.DataDir); err == nil {
 		r.FreeBytes = int64(disk.AvailBytes)
 	}
 	kept, _ := datadir.ListKept(m.FS, m.DataDir, m.LogDir) // Keep reports an unreadable directory
@@ -124,7 +124,7 @@ func pollHandler(handle func(autopilot.Poll) autopilot.Request) http.Handler {
 
 // withAutopilot adds autopilot.Path to the peer handler of a running member.
 func withAutopilot(pilot *autopilot.Pilot, next http.Handler) http.Handler {
-	polls := origin.Guard(pollHandler(pilot.HandlePoll))
+	polls := netutil.GuardOrigin(pollHandler(pilot.HandlePoll))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost && r.URL.Path == autopilot.Path {
 			polls.ServeHTTP(w, r)

@@ -22,8 +22,8 @@ import (
 	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/raft/backupflags"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/address"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -133,7 +133,7 @@ func (c *Config) checkBootstrap(ctx context.Context) error {
 	}
 	e := joiner{new(*c)}
 	if a := c.Server.Archive; a != nil && filepath.IsAbs(a.Store.String()) {
-		found, err := durable.Exists(c.Server.FS, a.Store.String())
+		found, err := disk.Exists(c.Server.FS, a.Store.String())
 		if !found && err == nil { // a search would create the directory
 			e.Server.Archive = nil
 		}
@@ -166,7 +166,7 @@ func (c *Config) checkArchive(ctx context.Context) (note string, _ error) {
 	}
 	if dir := a.Store.String(); filepath.IsAbs(dir) {
 		err := cmp.Or(a.CheckStore(), datadir.CheckCreate(c.Server.FS, dir))
-		if found, _ := durable.Exists(c.Server.FS, dir); !found || err != nil {
+		if found, _ := disk.Exists(c.Server.FS, dir); !found || err != nil {
 			return "does not exist, so a start would create it: check its volume", err
 		}
 	}
@@ -180,8 +180,8 @@ func (c *Config) checkArchive(ctx context.Context) (note string, _ error) {
 // advertisedURLs returns the TCP URLs at which clients and peers expect the member.
 func (c *Config) advertisedURLs() []*url.URL {
 	all := slices.Concat(c.Server.AdvertiseClientURLs, c.Server.InitialCluster[c.Server.Name])
-	urls, _ := address.ParseURLs(strings.Join(all, ",")) // the flags have been validated
-	return slices.DeleteFunc(urls, address.IsSocket)
+	urls, _ := netutil.ParseURLs(strings.Join(all, ",")) // the flags have been validated
+	return slices.DeleteFunc(urls, netutil.IsSocket)
 }
 
 // listensFor reports whether an advertised URL needs no proxy or port mapping.
@@ -265,7 +265,7 @@ func (c *Config) checkDistinctAddresses() error {
 	owners := make(map[string]int)
 	for kind, urls := range [][]*url.URL{c.Clients, c.HTTPClients, c.Peers, c.Metrics, c.REST} {
 		for _, u := range urls {
-			exclusive := !c.ReusePort && !address.IsSocket(u) && u.Port() != "0"
+			exclusive := !c.ReusePort && !netutil.IsSocket(u) && u.Port() != "0"
 			if owner, used := owners[u.Host]; used && owner != kind && exclusive {
 				return fmt.Errorf("two listeners have the address %s: give each its own port",
 					u.Host)
@@ -292,7 +292,7 @@ func coveredBy(u *url.URL) func(*url.URL) bool {
 // listenURLs returns the TCP addresses of all listeners.
 func (c *Config) listenURLs() []*url.URL {
 	all := slices.Concat(c.Clients, c.HTTPClients, c.Peers, c.Metrics, c.REST)
-	return slices.DeleteFunc(all, address.IsSocket)
+	return slices.DeleteFunc(all, netutil.IsSocket)
 }
 
 // securePeerHosts returns the names for which peers verify this member's certificate, if the

@@ -6,8 +6,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/health"
-	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -22,7 +22,7 @@ func reviewSettings(c *Config, member *member.Server) *health.Review {
 	}
 	for _, u := range slices.Concat(c.Clients, c.HTTPClients, c.REST,
 		c.ClientTLS.urlsOf(c.ClientListeners)) {
-		check(!isLocal(u) && !address.Secure(u), health.ClientPortOpen, "without TLS at "+
+		check(!isLocal(u) && !netutil.Secure(u), health.ClientPortOpen, "without TLS at "+
 			u.String())
 	}
 	check(c.ClientTLS.Auto && !clients.HasCertificate(), health.ClientPortOpen,

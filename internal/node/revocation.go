@@ -18,7 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/budget"
-	"github.com/kvorum/kvorum/internal/util/origin"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -211,7 +211,7 @@ func attachRevocations(
 		return peerHandler
 	}
 	r.exchange.Attach(exchangeMember{member})
-	exchange := origin.Guard(r.exchange)
+	exchange := netutil.GuardOrigin(r.exchange)
 	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		if request.Method == http.MethodPost && request.URL.Path == pki.Path {
 			exchange.ServeHTTP(w, request)

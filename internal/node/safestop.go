@@ -8,7 +8,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/member/health"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // canStopInterval is the minimum delay between two checks of a terminating pod. A random addition
@@ -38,7 +38,7 @@ func (n *Node) awaitCanStop(pods lifecycle.Pods) {
 			log.Info("delaying the shutdown until this pod can stop", "reason", reason,
 				"timeout", timeout.String())
 		}
-		if i < 0 || !retry.For(ctx, canStopInterval+rand.N(canStopInterval)) {
+		if i < 0 || !wait.For(ctx, canStopInterval+rand.N(canStopInterval)) {
 			log.Warn("this pod cannot stop safely; stopping anyway", "reason", reason)
 			return
 		}

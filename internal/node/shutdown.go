@@ -7,8 +7,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/api/etcd"
-	"github.com/kvorum/kvorum/internal/util/chans"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -90,13 +89,13 @@ func (n *Node) drainClients(timeout time.Duration, term group.Term) {
 // period. The member keeps running until its peers have confirmed the removal, but can serve
 // nothing. A proxy tries another member only if its connection is refused, not if it is closed.
 func (n *Node) closePortsOnceRemoved(ctx context.Context, period time.Duration) {
-	if !chans.IsClosed(n.member.Ready()) {
+	if !wait.IsClosed(n.member.Ready()) {
 		return // a new member may not have applied its own addition yet
 	}
 	ctx, cancel := context.WithTimeout(ctx, period)
 	defer cancel()
 	for m := n.member.Local; m.MemberTable().Config.Contains(m.ID()); {
-		if chans.IsClosed(n.member.Done()) || !retry.For(ctx, removalPollInterval) {
+		if wait.IsClosed(n.member.Done()) || !wait.For(ctx, removalPollInterval) {
 			return
 		}
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/handshake"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -83,7 +83,7 @@ func prepareMember(
 		s.serveHosted()
 	}
 	s.began = time.Now()
-	backoff := retry.Backoff{Min: minObserveInterval, Max: maxObserveInterval}
+	backoff := wait.Backoff{Min: minObserveInterval, Max: maxObserveInterval}
 	for {
 		seen := s.observe(ctx)
 		if ctx.Err() != nil { // an interrupted probe does not show that a peer is down

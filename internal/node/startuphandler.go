@@ -11,7 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/api/portmux"
-	"github.com/kvorum/kvorum/internal/util/origin"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // startupHandler serves HTTP on a set of ports before the member is running. Afterward, it forwards
@@ -78,7 +78,7 @@ func (l *listeners) peerStartupMux(log *slog.Logger) *http.ServeMux {
 	if l.peerMux == nil {
 		l.peerMux = http.NewServeMux()
 		l.peerMux.HandleFunc("/", notRunning)
-		guarded := l.peerGate.handler(origin.Guard(l.peerMux))
+		guarded := l.peerGate.handler(netutil.GuardOrigin(l.peerMux))
 		l.peerStartup = newStartupHandler(l.peerPorts,
 			func(http.Handler) http.Handler { return guarded }, log)
 	}

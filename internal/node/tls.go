@@ -15,7 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/member/health"
-	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -138,7 +138,7 @@ func (t *certificates) secure(l net.Listener) net.Listener {
 }
 
 // used reports whether a listener uses TLS.
-func (t *certificates) used() bool { return slices.ContainsFunc(t.urls, address.Secure) }
+func (t *certificates) used() bool { return slices.ContainsFunc(t.urls, netutil.Secure) }
 
 func (t *certificates) invalid(err error) error {
 	return usage.Errorf("--%s and related flags: %w", t.certFlag, err)
@@ -172,7 +172,7 @@ func (t *certificates) verify(now time.Time) error {
 // secureHosts returns the hosts of the URLs that use TLS.
 func secureHosts(urls []string) (hosts []string) {
 	for _, text := range urls {
-		if u, err := url.Parse(text); err == nil && address.Secure(u) && u.Hostname() != "" {
+		if u, err := url.Parse(text); err == nil && netutil.Secure(u) && u.Hostname() != "" {
 			hosts = append(hosts, u.Hostname())
 		}
 	}
@@ -225,7 +225,7 @@ func (t *certificates) damage() []error {
 func (c *Config) dialsTLS() bool {
 	for _, urls := range c.Server.InitialCluster {
 		for _, text := range urls {
-			if u, err := url.Parse(text); err == nil && address.Secure(u) {
+			if u, err := url.Parse(text); err == nil && netutil.Secure(u) {
 				return true
 			}
 		}
@@ -250,12 +250,12 @@ func warnOfOpenPeerPort(clients, peers *certificates, log *slog.Logger) {
 
 // admitsAnyone reports whether other machines can use a listen URL without a certificate.
 func admitsAnyone(u *url.URL, o tlsconfig.Options) bool {
-	return !isLocal(u) && !(address.Secure(u) && o.RequiresCertificates())
+	return !isLocal(u) && !(netutil.Secure(u) && o.RequiresCertificates())
 }
 
 // isLocal reports whether a listen URL is reachable only from this machine.
 func isLocal(u *url.URL) bool {
-	return address.IsSocket(u) || u.Hostname() == "localhost" ||
+	return netutil.IsSocket(u) || u.Hostname() == "localhost" ||
 		net.ParseIP(u.Hostname()).IsLoopback()
 }
 
@@ -312,11 +312,11 @@ func (t *certificates) load(c *Config, now time.Time) error {
 		"client-cert-auth", server.ClientAuth == tls.RequireAndVerifyClientCert,
 		"crl-file", t.Options.CRLFile, "cipher-suites", t.Options.CipherSuites)
 	for _, u := range t.urls {
-		if !address.Secure(u) {
+		if !netutil.Secure(u) {
 			log.Warn("scheme is http or unix while key and cert files are present; ignoring "+
 				"key and cert files", "url", u.String())
 		}
-		if !address.Secure(u) && t.Options.RequiresCertificates() {
+		if !netutil.Secure(u) && t.Options.RequiresCertificates() {
 			log.Warn("scheme is http or unix while --client-cert-auth is enabled; ignoring "+
 				"client cert auth for this URL", "url", u.String())
 		}
@@ -328,7 +328,7 @@ func (t *certificates) load(c *Config, now time.Time) error {
 func (t *certificates) generate(c *Config, now time.Time) error {
 	var hosts []string
 	for _, u := range t.urls {
-		if address.Secure(u) && !address.IsSocket(u) {
+		if netutil.Secure(u) && !netutil.IsSocket(u) {
 			hosts = append(hosts, u.Host)
 		}
 	}

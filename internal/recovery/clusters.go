@@ -17,8 +17,8 @@ import (
 	"github.com/kvorum/kvorum/internal/recovery/snapshotfile"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -174,7 +174,7 @@ func (c Clusters) withKept(entries []*logical.Entry) ([]*logical.Entry, error) {
 		return nil, err
 	}
 	if dir != "" {
-		kept, err := logical.StoredEntries(durable.Rereading(vfs.Default), dir)
+		kept, err := logical.StoredEntries(disk.Rereading(vfs.Default), dir)
 		if entries = slices.Concat(entries, kept); err != nil {
 			c.Job.Plan.Warn("failed to check for revoked client names: %v", err)
 		}

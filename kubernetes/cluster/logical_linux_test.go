@@ -16,7 +16,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // TestLogicalClusters runs two API servers on logical clusters of six machines. One compacts every
@@ -130,7 +130,7 @@ func startTenant(
 
 // keepAlive renews a lease until ctx is done, and returns an error if the lease expires.
 func keepAlive(ctx context.Context, c *client.Client, id int64) error {
-	for retry.For(ctx, time.Second) {
+	for wait.For(ctx, time.Second) {
 		if resp, err := c.LeaseKeepAlive(ctx, id); err == nil && resp.TTL <= 0 {
 			return errors.New("the lease has expired")
 		}

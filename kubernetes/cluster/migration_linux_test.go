@@ -25,7 +25,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 var etcdBinary = flag.String("etcd", "", "the etcd server that TestRollingMigration replaces")
@@ -165,7 +165,7 @@ func (w *workload) run(stop context.Context, name string) {
 		}, meta.CreateOptions{})
 		return err
 	})
-	for n := 1; retry.For(stop, pollInterval); n++ {
+	for n := 1; wait.For(stop, pollInterval); n++ {
 		w.request(nil, func(ctx context.Context) error {
 			config, err := configs.Get(ctx, name, meta.GetOptions{})
 			if err != nil || config.Data["n"] == strconv.Itoa(n) {
@@ -209,7 +209,7 @@ func (w *workload) request(applied func(error) bool, send func(context.Context) 
 			w.t.Errorf("a request failed: %v", err)
 			break
 		}
-		retry.For(w.t.Context(), time.Duration(attempt)*pollInterval)
+		wait.For(w.t.Context(), time.Duration(attempt)*pollInterval)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -20,7 +20,7 @@ import (
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 var soakFor = flag.Duration("soak", 0, "duration of TestSoak")
@@ -54,7 +54,7 @@ func TestSoak(t *testing.T) {
 		samples = append(samples, sample)
 		t.Logf("round %d: %s", n+1, sample)
 		must(t, os.WriteFile(chart, drawSoak(samples), 0o644))
-		retry.For(t.Context(), time.Until(next))
+		wait.For(t.Context(), time.Until(next))
 	}
 	s.kvorum("archive", "verify", filepath.Join(s.dir, "archive"))
 	t.Logf("the chart is in %s", chart)
@@ -107,7 +107,7 @@ func (s *soak) round(n int) time.Duration {
 		running.Go(func() { (&workload{plane: p}).run(ctx, fmt.Sprint("writer-", i)) })
 	}
 	running.Go(func() {
-		retry.For(ctx, faultAfter)
+		wait.For(ctx, faultAfter)
 		if err := s.injectFault(n); err != nil {
 			s.t.Errorf("round %d: %v", n+1, err)
 		}
@@ -148,7 +148,7 @@ func (s *soak) injectFault(n int) error {
 	if err := begin(); err != nil {
 		return err
 	}
-	retry.For(s.t.Context(), faultFor)
+	wait.For(s.t.Context(), faultFor)
 	return end()
 }
 

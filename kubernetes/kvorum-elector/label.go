@@ -17,7 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	client "k8s.io/client-go/kubernetes/typed/core/v1"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // electionAnnotation records which election has labeled a pod. Pods of other applications
@@ -69,7 +69,7 @@ func (l *podLabel) runMove(ctx context.Context) {
 			l.log.Warn("failed to label the leader's pod; retrying", "pod", l.pod, "reason", err)
 			pause = pollInterval
 		}
-		if !retry.For(ctx, pause) {
+		if !wait.For(ctx, pause) {
 			return
 		}
 	}

@@ -19,14 +19,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/util/bounded"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // Directory is a Store in a local or shared directory. A file gets its final name only once it is
 // complete and synced.
 type Directory struct {
 	path string
-	disk disk
+	disk fileSystem
 	// missing is set while the directory still has to be created. A directory that disappears later
 	// is not re-created, because its disk may have been unmounted.
 	missing atomic.Bool
@@ -110,7 +110,7 @@ func (d *Directory) create() error {
 	if !d.missing.Load() {
 		return nil
 	}
-	err := durable.MakeDir(d.disk, d.path)
+	err := disk.MakeDir(d.disk, d.path)
 	d.missing.Store(err != nil)
 	return err
 }
@@ -121,7 +121,7 @@ func (d *Directory) createDurably() error {
 	if err := d.create(); err != nil || d.synced.Load() {
 		return err
 	}
-	err := durable.SyncAbove(d.disk, d.path)
+	err := disk.SyncAbove(d.disk, d.path)
 	d.synced.Store(err == nil)
 	return err
 }
@@ -210,7 +210,7 @@ func (d *Directory) write(
 	if err != nil {
 		return errors.Join(err, d.removeFile(temp))
 	}
-	return durable.SyncDir(d.disk, in)
+	return disk.SyncDir(d.disk, in)
 }
 
 // makeDir durably creates a subdirectory of the store. It syncs even if the directory exists,
@@ -229,7 +229,7 @@ func (d *Directory) makeDir(path string, s sharing) error {
 	if err := d.disk.mkdir(path, s); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	return durable.SyncDir(d.disk, above)
+	return disk.SyncDir(d.disk, above)
 }
 
 // Read implements Store.

@@ -7,9 +7,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// disk is the file system through which a Directory makes all changes, so that tests can simulate
+// fileSystem is the file system through which a Directory makes all changes, so that tests can simulate
 // power loss before each one. It is safe for concurrent use.
-type disk interface {
+type fileSystem interface {
 	vfs.FS
 	// mkdir creates one directory. It does not create parents, which may belong to a lost mount.
 	mkdir(path string, s sharing) error

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -26,15 +26,15 @@ func TestFence(t *testing.T) {
 		former, end := recorded(t, signed(store, old, "disk1"))
 		defer end()
 		old.propose("a")
-		retry.For(t.Context(), time.Minute)
+		wait.For(t.Context(), time.Minute)
 		for range 2 {
 			if err := Fence(t.Context(), store, testBump); err != nil {
 				t.Fatal(err)
 			}
 		}
-		retry.For(t.Context(), time.Minute)
+		wait.For(t.Context(), time.Minute)
 		old.propose("b")
-		retry.For(t.Context(), 2*refusalRetryDelay)
+		wait.For(t.Context(), 2*refusalRetryDelay)
 		if n, _ := newest(t, store); n != 1 ||
 			!strings.Contains(former.Status().Problem, "run-00000002/claim") {
 			t.Errorf("the fenced group has archived %d entries: %+v", n, former.Status())
@@ -47,12 +47,12 @@ func TestFence(t *testing.T) {
 		cfg.Source = bumped{next}
 		successor, end := recorded(t, cfg)
 		defer end()
-		retry.For(t.Context(), takeoverDelay/2)
+		wait.For(t.Context(), takeoverDelay/2)
 		if s := successor.Status(); s.Problem != "" || s.Base.Index == 0 {
 			t.Errorf("the successor has not taken over: %+v", s)
 		}
 		_, err := Prune(t.Context(), store, Retention{Daily: day}, time.Now(), false)
-		retry.For(t.Context(), 2*refusalRetryDelay)
+		wait.For(t.Context(), 2*refusalRetryDelay)
 		if s := former.Status(); err != nil || !strings.Contains(s.Problem, errFenced.Error()) {
 			t.Errorf("the fence has expired: %+v, %v", s, err)
 		}

@@ -266,7 +266,7 @@ func TestSurvivorBehindTheArchive(t *testing.T) {
 }
 
 // noLinks is a file system without hard links.
-type noLinks struct{ disk }
+type noLinks struct{ fileSystem }
 
 func (noLinks) Link(string, string) error { return errors.ErrUnsupported }
 

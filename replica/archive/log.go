@@ -7,7 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kvorum/kvorum/internal/util/varint"
+	"github.com/kvorum/kvorum/internal/util/wire"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -49,7 +49,7 @@ type logContent struct {
 
 // decodeLog decodes the body of a log object. The entries alias b.
 func decodeLog(b []byte) (s logContent, err error) {
-	d := varint.Decoder{Rest: b}
+	d := wire.Decoder{Rest: b}
 	for len(d.Rest) > 0 && !d.Bad {
 		kind := d.Rest[0]
 		d.Rest = d.Rest[1:]

@@ -14,7 +14,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -396,7 +396,7 @@ func (r *Recorder) Record(ctx context.Context) {
 		r.lost, r.unchecked = nil, nil
 	})
 	r.claimed = false
-	backoff := retry.Backoff{Min: r.cfg.Interval, Max: maxRetryDelay / 2}
+	backoff := wait.Backoff{Min: r.cfg.Interval, Max: maxRetryDelay / 2}
 	for ctx.Err() == nil {
 		began := time.Now()
 		err := r.unconditional // such a store is never written again
@@ -420,7 +420,7 @@ func (r *Recorder) Record(ctx context.Context) {
 		if isRefusal(err) {
 			pause = refusalRetryDelay
 		}
-		retry.For(ctx, pause)
+		wait.For(ctx, pause)
 	}
 }
 
@@ -538,7 +538,7 @@ func (r *Recorder) checkAbandoned(ctx context.Context, c *Catalog) error {
 	r.cfg.Logger.Info("waiting to check that no other cluster is writing to the archive", "archive",
 		r.cfg.Store.String(), "group", h.Group, "newest", formatTime(h.Until.Time),
 		"for", takeoverDelay)
-	retry.For(ctx, takeoverDelay)
+	wait.For(ctx, takeoverDelay)
 	now, err := load(ctx, r.cfg.Store)
 	if err != nil {
 		return err

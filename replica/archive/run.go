@@ -13,7 +13,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -380,7 +380,7 @@ func (w *recording) start(ctx context.Context) error {
 			return err
 		case err != nil:
 			w.reportProblem(err)
-			retry.For(ctx, maxRetryDelay/4)
+			wait.For(ctx, maxRetryDelay/4)
 		default:
 			steps = steps[1:]
 		}

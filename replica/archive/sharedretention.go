@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Each member has its own Config.Retention, but they share one archive. Every member therefore
@@ -53,7 +53,7 @@ func (r *Recorder) Retention(ctx context.Context) (Retention, error) {
 		var other Retention
 		err := readJSON(ctx, r.cfg.Store, retentionName(member), &other)
 		if errors.Is(err, ErrNotExist) && !waited {
-			if waited = true; !retry.For(ctx, publishDelay) {
+			if waited = true; !wait.For(ctx, publishDelay) {
 				return Retention{}, context.Cause(ctx)
 			}
 			err = readJSON(ctx, r.cfg.Store, retentionName(member), &other)

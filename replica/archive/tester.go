@@ -9,7 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -117,7 +117,7 @@ func (t *tester) runTests(ctx context.Context) {
 		t.setUntried(time.Time{})
 	}()
 	last, err := ReadTried(ctx, t.cfg.Store)
-	for err != nil && retry.For(ctx, maxRetryDelay) {
+	for err != nil && wait.For(ctx, maxRetryDelay) {
 		last, err = ReadTried(ctx, t.cfg.Store)
 	}
 	if last.On.IsZero() {
@@ -130,7 +130,7 @@ func (t *tester) runTests(ctx context.Context) {
 	for ctx.Err() == nil {
 		t.report(last)
 		if delay := t.nextTestDelay(last); delay > 0 {
-			retry.For(ctx, delay)
+			wait.For(ctx, delay)
 		} else if t.Wait(ctx, 1) == nil && t.awaitReady(ctx, last) {
 			last = t.testAndRepair(ctx, last)
 		}
@@ -167,7 +167,7 @@ func (t *tester) awaitReady(ctx context.Context, last Tried) bool {
 		last = last.failed(err)
 		last.Begun = time.Now().UTC()
 		t.report(last)
-		retry.For(ctx, min(readyInterval, t.Interval))
+		wait.For(ctx, min(readyInterval, t.Interval))
 	}
 	return ctx.Err() == nil
 }

@@ -11,9 +11,9 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -55,7 +55,7 @@ func withRetries(ctx context.Context, request func() error) error {
 		if err == nil || errors.Is(err, errBaseRemoved) || diskerr.IsFull(err) {
 			break
 		}
-		if retry.For(ctx, delay); ctx.Err() != nil {
+		if wait.For(ctx, delay); ctx.Err() != nil {
 			break
 		}
 		err = request()
@@ -275,7 +275,7 @@ func (p *partWriter) flush() error {
 	data := encodeObjectInto(d.encoded, p.name, p.buf)
 	d.encoded.keep(data)
 	if dir, ok := localDir(p.to); ok {
-		if err := diskspace.CheckShared(p.ctx, dir, int64(len(data)), p.sizeBytes); err != nil {
+		if err := disk.CheckSharedSpace(p.ctx, dir, int64(len(data)), p.sizeBytes); err != nil {
 			return err
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"github.com/kvorum/kvorum/internal/util/varint"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 const (
@@ -70,7 +70,7 @@ func DecodeBatch(data []byte) (Batch, error) {
 			ErrMalformed, batchVersion, pipelinedBatchVersion, len(data))
 	}
 	b.Pipelined = versionOf(data) == pipelinedBatchVersion
-	d := varint.Decoder{Rest: data[1:]}
+	d := wire.Decoder{Rest: data[1:]}
 	b.Origin.Member = MemberID(d.Uint())
 	b.Origin.Boot = d.Uint()
 	b.Origin.Seq = d.Uint()
@@ -93,7 +93,7 @@ func BatchHeader(data []byte) (b Batch, ok bool) {
 		return b, false
 	}
 	b.Pipelined = versionOf(data) == pipelinedBatchVersion
-	d := varint.Decoder{Rest: data[1:]}
+	d := wire.Decoder{Rest: data[1:]}
 	b.Origin = Origin{Member: MemberID(d.Uint()), Boot: d.Uint(), Seq: d.Uint()}
 	return b, len(d.Rest) > 0 // the number of commands follows
 }

@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/kvorum/kvorum/internal/util/varint"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 var (
@@ -111,7 +111,7 @@ func DecodePosition(b []byte) (Position, error) {
 			"the first of %d bytes",
 			ErrMalformed, positionVersion, len(b))
 	}
-	d := varint.Decoder{Rest: b[1:]}
+	d := wire.Decoder{Rest: b[1:]}
 	p.Index = Index(d.Uint())
 	p.Term = Term(d.Uint())
 	for _, list := range []*[]MemberID{
@@ -141,7 +141,7 @@ func DecodePosition(b []byte) (Position, error) {
 }
 
 // finish verifies that d consumed its whole input without error.
-func finish(d varint.Decoder) error {
+func finish(d wire.Decoder) error {
 	if d.Bad {
 		return fmt.Errorf("%w: truncated or out of bounds", ErrMalformed)
 	}

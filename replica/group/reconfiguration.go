@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/internal/util/varint"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // These errors reject a configuration change. The change was not applied and never will be.
@@ -149,7 +149,7 @@ func DecodeChange(data []byte) (ProposedChange, error) {
 			fmt.Errorf("configuration change: %w: expected version %d in the first of %d bytes",
 				ErrMalformed, changeVersion, len(b))
 	}
-	d := varint.Decoder{Rest: b[1:]}
+	d := wire.Decoder{Rest: b[1:]}
 	c.Origin = Origin{Member: MemberID(d.Uint()), Boot: d.Uint(), Seq: d.Uint()}
 	c.If = Index(d.Uint())
 	if d.Bad || v2.GetTransition() != raftpb.ConfChangeTransitionAuto || len(v2.GetChanges()) == 0 {

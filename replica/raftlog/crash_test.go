@@ -10,7 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -183,7 +183,7 @@ func writeAll(t testing.TB, fs vfs.FS, path string, b []byte) {
 	if _, err := f.Write(slices.Clone(b)); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(f.Sync(), f.Close(), durable.SyncDir(fs, fs.PathDir(path))); err != nil {
+	if err := errors.Join(f.Sync(), f.Close(), disk.SyncDir(fs, fs.PathDir(path))); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -5,7 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // Exists reports whether dir holds a log. A missing directory is not an error.
@@ -50,7 +50,7 @@ func prepareDir(opts Options) error {
 		return fmt.Errorf("create raft log: %w: %s; open it, or choose another directory",
 			ErrExists, opts.Dir)
 	}
-	if err := durable.MakeDir(opts.FS, opts.Dir); err != nil {
+	if err := disk.MakeDir(opts.FS, opts.Dir); err != nil {
 		return fmt.Errorf("create raft log: create directory %s: %w", opts.Dir, err)
 	}
 	return removeLeftovers(opts, nil)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // Open recovers the log in opts.Dir. It replays all segments, discards a torn write at the end, and
@@ -78,7 +78,7 @@ func (l *Log) resume(r *replay) error {
 	// accepting them if one happens to follow a new record.
 	l.boot = r.boot + 1
 	// The previous process may have crashed between a rename and the directory sync.
-	if err := durable.SyncDir(l.opts.FS, l.opts.Dir); err != nil {
+	if err := disk.SyncDir(l.opts.FS, l.opts.Dir); err != nil {
 		return err
 	}
 	if err := l.syncTail(r); err != nil {

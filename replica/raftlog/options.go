@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/workdir"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/eintr"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -96,7 +96,7 @@ func (o Options) validate() (Options, error) {
 	if o.FS == nil || o.Dir == "" {
 		return o, fmt.Errorf("%w: FS and Dir must be set", ErrOptions)
 	}
-	o.Dir = workdir.ResolveIn(o.FS, o.Dir)
+	o.Dir = disk.ResolveIn(o.FS, o.Dir)
 	o.SegmentSizeBytes = cmp.Or(o.SegmentSizeBytes, DefaultSegmentSizeBytes)
 	if o.SegmentSizeBytes < minSegmentSizeBytes || o.SegmentSizeBytes > maxSegmentSizeBytes ||
 		o.SegmentSizeBytes%recordAlign != 0 {

@@ -6,7 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kvorum/kvorum/internal/util/varint"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // This file encodes the payload of each record type; doc.go lists the fields. A decoder returns
@@ -53,7 +53,7 @@ func (c checkpoint) append(b []byte) []byte {
 }
 
 func decodeCheckpoint(b []byte) (checkpoint, bool) {
-	d := varint.Decoder{Rest: b}
+	d := wire.Decoder{Rest: b}
 	var c checkpoint
 	c.hard = hardState{d.Uint(), d.Uint(), d.Uint()}
 	c.snapshot = entryID{d.Uint(), d.Uint()}
@@ -70,7 +70,7 @@ func (h hardState) append(b []byte) []byte {
 }
 
 func decodeHardState(b []byte) (hardState, bool) {
-	d := varint.Decoder{Rest: b}
+	d := wire.Decoder{Rest: b}
 	h := hardState{d.Uint(), d.Uint(), d.Uint()}
 	return h, d.Done()
 }
@@ -96,7 +96,7 @@ func (s snapshotRecord) append(b []byte) []byte {
 }
 
 func decodeSnapshot(b []byte) (snapshotRecord, bool) {
-	d := varint.Decoder{Rest: b}
+	d := wire.Decoder{Rest: b}
 	s := snapshotRecord{at: entryID{d.Uint(), d.Uint()}}
 	keep := d.Uint()
 	s.keep = keep == 1
@@ -117,7 +117,7 @@ func (t truncation) append(b []byte) []byte {
 }
 
 func decodeTruncation(b []byte) (truncation, bool) {
-	d := varint.Decoder{Rest: b}
+	d := wire.Decoder{Rest: b}
 	t := truncation{floor: entryID{d.Uint(), d.Uint()}}
 	t.lowSeq = d.Uint()
 	return t, d.Done()
@@ -138,7 +138,7 @@ type entryHead struct {
 }
 
 func decodeEntry(b []byte) (entryHead, bool) {
-	d := varint.Decoder{Rest: b}
+	d := wire.Decoder{Rest: b}
 	h := entryHead{entryID: entryID{d.Uint(), d.Uint()}}
 	// The type byte must follow, and Raft has no entry 0.
 	if d.Bad || len(d.Rest) == 0 || h.index == 0 {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // renameSegments implements Options.RenameSegments. Either name is valid, so a failure is only
@@ -23,7 +23,7 @@ func (l *Log) renameSegments() {
 	}
 	l.triedRename = true // a failure is not retried until the log is opened again
 	renameErr := l.renameOpenSegments()
-	syncErr := durable.SyncDir(l.opts.FS, l.opts.Dir) // some renames may have succeeded
+	syncErr := disk.SyncDir(l.opts.FS, l.opts.Dir) // some renames may have succeeded
 	if err := errors.Join(renameErr, syncErr); err != nil {
 		l.opts.Logger.Warn("failed to rename the Raft log segments; exclude them from "+
 			"any cleanup of *.log files", "error", err)
@@ -74,13 +74,13 @@ func RenameSegments(fs vfs.FS, dir string) error {
 			return err
 		}
 	}
-	return durable.SyncDir(fs, dir)
+	return disk.SyncDir(fs, dir)
 }
 
 // writeStub creates the file with stubSeq, unless it exists.
 func writeStub(fs vfs.FS, dir string) error {
 	stub := fs.PathJoin(dir, segmentName(stubSeq))
-	exists, err := durable.Exists(fs, stub)
+	exists, err := disk.Exists(fs, stub)
 	if err != nil {
 		return err
 	}
@@ -88,5 +88,5 @@ func writeStub(fs vfs.FS, dir string) error {
 		return nil
 	}
 	header := segmentHeader{version: formatVersion + 1}
-	return durable.Replace(fs, stub, bytes.NewReader(header.encode()))
+	return disk.Replace(fs, stub, bytes.NewReader(header.encode()))
 }

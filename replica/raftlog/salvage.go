@@ -8,9 +8,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
-	"github.com/kvorum/kvorum/internal/util/uncached"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -102,14 +101,14 @@ func (s *salvager) load(seq uint64) error {
 	}
 	s.seq = seq
 	s.data = nil
-	f, err := durable.Rereading(s.opts.FS).Open(s.paths[seq])
+	f, err := disk.Rereading(s.opts.FS).Open(s.paths[seq])
 	if diskerr.IsLost(err) {
 		return nil // the segment counts as one without valid records
 	}
 	if err != nil {
 		return err
 	}
-	content, err := uncached.Readable(f)
+	content, err := disk.Readable(f)
 	if err == nil {
 		s.data = make([]byte, content.Size())
 		_, err = io.ReadFull(content, s.data)

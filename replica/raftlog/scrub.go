@@ -6,7 +6,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/kvorum/kvorum/internal/util/uncached"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // errDropped ends the scrub of a segment that has been truncated since the scrub began.
@@ -19,7 +19,7 @@ func (l *Log) Scrub(pace func(bytes int) error) error {
 	l.viewMu.RLock()
 	segments := slices.Clone(l.segments)
 	l.viewMu.RUnlock()
-	r := &uncached.Reader{FS: l.opts.FS, Pace: pace}
+	r := &disk.UncachedReader{FS: l.opts.FS, Pace: pace}
 	for _, s := range segments {
 		l.viewMu.RLock()
 		end := s.usedBytes

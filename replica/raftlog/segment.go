@@ -7,8 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
 const (
@@ -125,7 +125,7 @@ func (l *Log) makeSegment(seq uint64, sizeBytes int64, content []byte) (*segment
 	if l.hasStub {
 		path = renamedPath(path)
 	}
-	if err := durable.Rename(l.opts.FS, temp, path); err != nil {
+	if err := disk.Rename(l.opts.FS, temp, path); err != nil {
 		return nil, err
 	}
 	f, err := l.opts.FS.OpenReadWrite(path, diskCategory)

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/kvorum/kvorum/internal/util/assert"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -104,7 +104,7 @@ func (l *Log) dropSegments() error {
 		} else if err := fs.Remove(s.path); err != nil {
 			return fmt.Errorf("remove segment %s: %w", s.path, err)
 		}
-		if err := durable.SyncDir(fs, dir); err != nil {
+		if err := disk.SyncDir(fs, dir); err != nil {
 			return err
 		}
 	}

@@ -7,7 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kvorum/kvorum/internal/util/ticker"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -55,7 +55,7 @@ func (all *clocks) subscribe(interval time.Duration, p *pace) (<-chan time.Time,
 }
 
 func (all *clocks) run(c *clock, interval time.Duration) {
-	source := ticker.Since(time.Now(), interval)
+	source := wait.Since(time.Now(), interval)
 	defer source.Stop()
 	for round := 0; ; round++ {
 		select {

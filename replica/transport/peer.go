@@ -22,8 +22,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
-	"github.com/kvorum/kvorum/internal/util/dnscache"
+	"github.com/kvorum/kvorum/internal/util/netutil"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -87,7 +87,7 @@ func (p *peer) enqueue(msgs []*raftpb.Message) {
 	notify := lost > 0 && !p.overflowed
 	p.overflowed = p.overflowed || notify
 	p.mu.Unlock()
-	chans.Signal(p.wake)
+	wait.Signal(p.wake)
 	if notify {
 		p.t.handler.PeerUnreachable(p.id)
 	}
@@ -207,7 +207,7 @@ func (t *GRPC) requestRecheck(delay time.Duration) {
 			p.mu.Lock()
 			p.recheck = true
 			p.mu.Unlock()
-			chans.Signal(p.wake)
+			wait.Signal(p.wake)
 		}
 		t.requestRecheck(2 * delay)
 	})
@@ -379,7 +379,7 @@ func (c *Config) dial(peerURL string, outcome *attempt) (*grpc.ClientConn, error
 			if dial != nil && network == "tcp" {
 				return dial(ctx, address)
 			}
-			return dnscache.Dial(ctx, new(net.Dialer), network, address)
+			return netutil.Dial(ctx, new(net.Dialer), network, address)
 		}))
 	return grpc.NewClient("passthrough:///"+address, opts...)
 }

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // maxBurst is how far a sender may run ahead of schedule without sleeping. It lets a few chunks go
@@ -40,7 +40,7 @@ func (p *rateLimiter) wait(ctx context.Context, n int) error {
 	if pause <= maxBurst {
 		return nil
 	}
-	if !retry.For(ctx, pause) {
+	if !wait.For(ctx, pause) {
 		return context.Cause(ctx)
 	}
 	return nil

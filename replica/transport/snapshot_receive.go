@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -139,7 +139,7 @@ func (r *snapshotReceiver) fed() bool {
 	return r.feeder != nil
 }
 
-func (r *snapshotReceiver) ended() bool { return chans.IsClosed(r.done) }
+func (r *snapshotReceiver) ended() bool { return wait.IsClosed(r.done) }
 
 // attach makes the calling stream the feeder until it calls detach. It evicts the current feeder,
 // if any, and waits for it to leave.
@@ -174,7 +174,7 @@ func (r *snapshotReceiver) detach() {
 	defer r.mu.Unlock()
 	close(r.feeder.left)
 	r.feeder = nil
-	if !chans.IsClosed(r.complete) && !r.ended() {
+	if !wait.IsClosed(r.complete) && !r.ended() {
 		r.expiry = time.AfterFunc(snapshotResumeTimeout, func() {
 			r.cancel(fmt.Errorf("%w: the snapshot stream was interrupted and did not resume "+
 				"within %v",
@@ -302,7 +302,7 @@ func (s *inStream) feed(r *snapshotReceiver, hold *feeder, idle *time.Timer) err
 	if err := s.send(r.next.encode(frameSnapshotAck)); err != nil {
 		return err
 	}
-	for !chans.IsClosed(r.complete) {
+	for !wait.IsClosed(r.complete) {
 		idle.Reset(snapshotIdleTimeout)
 		select {
 		case frame := <-s.frames:

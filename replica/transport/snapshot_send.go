@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -99,7 +99,7 @@ func (p *peer) supersedeSnapshot(cancel context.CancelCauseFunc) time.Duration {
 
 // acquireSlot sleeps for pause and then acquires a send slot, which the caller must release.
 func (p *peer) acquireSlot(ctx context.Context, pause time.Duration) error {
-	if pause > 0 && !retry.For(ctx, pause) {
+	if pause > 0 && !wait.For(ctx, pause) {
 		return context.Cause(ctx)
 	}
 	select {
@@ -317,7 +317,7 @@ func (s *snapshotSender) waitBackoff() error {
 	if s.opened == 0 || s.tries == 0 {
 		return nil
 	}
-	if !retry.For(s.ctx, backoff(s.tries, s.p.t.cfg.Random())) {
+	if !wait.For(s.ctx, backoff(s.tries, s.p.t.cfg.Random())) {
 		return context.Cause(s.ctx)
 	}
 	return nil

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/archive/place"
 	"github.com/kvorum/kvorum/replica/group"
@@ -28,7 +28,7 @@ func (b bucket) get(ctx context.Context, name string) ([]byte, string, error) {
 // swap repeats a write that was throttled, until ctx is done. Some stores allow only one write per
 // second to an object.
 func (b bucket) swap(ctx context.Context, name, version string, data []byte) (string, error) {
-	backoff := retry.Backoff{Min: minThrottleDelay, Max: maxThrottleDelay}
+	backoff := wait.Backoff{Min: minThrottleDelay, Max: maxThrottleDelay}
 	for {
 		etag, err := b.objects.Swap(ctx, name, version, data)
 		if !errors.Is(err, place.ErrThrottled) {

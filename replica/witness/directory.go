@@ -19,7 +19,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -185,7 +185,7 @@ func (d *directory) swap(ctx context.Context, name, version string, data []byte)
 
 // create creates the directory of a record, and its first version.
 func (d *directory) create(ctx context.Context, dir string, data []byte) error {
-	if err := durable.MakeDir(vfs.Default, d.root); err != nil && !isUnsupported(err) {
+	if err := disk.MakeDir(vfs.Default, d.root); err != nil && !isUnsupported(err) {
 		return err
 	}
 	mode, err := modeOf(d.root)
@@ -345,7 +345,7 @@ func mkdir(path string, mode fs.FileMode) error {
 // syncDir tolerates file systems that cannot sync a directory. Those are network file systems,
 // whose servers perform directory operations synchronously.
 func syncDir(path string) error {
-	if err := durable.SyncDir(vfs.Default, path); err != nil && !isUnsupported(err) {
+	if err := disk.SyncDir(vfs.Default, path); err != nil && !isUnsupported(err) {
 		return err
 	}
 	return nil

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // slowBucketDelay is the round trip of a slow Bucket.
@@ -61,7 +61,7 @@ func (b *Bucket) Empty() {
 // ServeHTTP implements http.Handler.
 func (b *Bucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
-	if err != nil || b.slow && !retry.For(r.Context(), slowBucketDelay) {
+	if err != nil || b.slow && !wait.For(r.Context(), slowBucketDelay) {
 		panic(http.ErrAbortHandler)
 	}
 	b.mu.Lock()

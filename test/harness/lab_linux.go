@@ -3,15 +3,14 @@ package harness
 import (
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/verify/faultlab/disk"
-	"github.com/kvorum/kvorum/internal/verify/faultlab/lan"
+	"github.com/kvorum/kvorum/internal/verify/faultlab"
 )
 
 // NewSwitch returns a Network that can delay, drop and duplicate packets. It skips the test if the
 // machine does not allow that.
-func NewSwitch(t testing.TB, hosts int, seed uint64) *lan.Switch {
+func NewSwitch(t testing.TB, hosts int, seed uint64) *faultlab.Switch {
 	t.Helper()
-	s, err := lan.NewSwitch(hosts, seed)
+	s, err := faultlab.NewSwitch(hosts, seed)
 	if err != nil {
 		t.Skipf("SKIPPED: %v; NOT tested here: a slow, lossy or partitioned network", err)
 	}
@@ -21,9 +20,9 @@ func NewSwitch(t testing.TB, hosts int, seed uint64) *lan.Switch {
 
 // MountVolume mounts a disk whose power can be cut. It skips the test if the machine does not allow
 // that. The options are those of disk.NewVolume.
-func (c *Cluster) MountVolume(dir, options string) *disk.Volume {
+func (c *Cluster) MountVolume(dir, options string) *faultlab.Volume {
 	c.T.Helper()
-	v, err := disk.NewVolume(dir, options)
+	v, err := faultlab.NewVolume(dir, options)
 	if err != nil {
 		c.T.Skipf("SKIPPED: %v; NOT tested here: power cuts", err)
 	}

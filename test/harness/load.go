@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Write is an acknowledged write.
@@ -89,7 +89,7 @@ func StartLoad(ctx context.Context, t testing.TB, cfg LoadConfig) *Load {
 				if cfg.Overlap {
 					pause = time.Until(began.Add(time.Duration(n+1) * cfg.Interval))
 				}
-				if pause > 0 && !retry.For(ctx, pause) {
+				if pause > 0 && !wait.For(ctx, pause) {
 					return
 				}
 				if cfg.Overlap {
@@ -116,7 +116,7 @@ func (l *Load) write(running context.Context, cfg LoadConfig, writer, n int) {
 	} else if parent.Err() == nil { // a request that Stop has canceled has not failed
 		l.recordFailure(fmt.Errorf("at %s, writer %d, request %d: %w",
 			time.Now().Format(time.StampMicro), writer, n, err))
-		retry.For(running, cfg.Backoff)
+		wait.For(running, cfg.Backoff)
 	}
 }
 

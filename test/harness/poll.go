@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Poll waits for a condition.
@@ -28,7 +28,7 @@ func (p Poll) Until(ctx context.Context, what string, attempt func(context.Conte
 		if cancel(); err == nil {
 			return nil
 		}
-		if !retry.For(ctx, p.Interval) {
+		if !wait.For(ctx, p.Interval) {
 			return fmt.Errorf("gave up waiting (%s): %w: %w", what, context.Cause(ctx), err)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/host/internal/probe"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -132,11 +132,11 @@ func (c *Clock) AwaitCheck(ctx context.Context) error {
 // Run checks the clock as soon as the member has a quorum, and then periodically.
 func (c *Clock) Run(ctx context.Context) {
 	for c.AwaitCheck(ctx) != nil {
-		if !retry.For(ctx, probe.PollInterval) {
+		if !wait.For(ctx, probe.PollInterval) {
 			return
 		}
 	}
-	for retry.For(ctx, clockCheckInterval) {
+	for wait.For(ctx, clockCheckInterval) {
 		c.check()
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/host/internal/hoststate"
 	"github.com/kvorum/kvorum/host/internal/probe"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/transport"
 )
@@ -22,7 +22,7 @@ type Mover interface {
 
 // runAddressUpdates commits the addresses of members that have moved.
 func (t *Tracker) runAddressUpdates(mover Mover) {
-	backoff := retry.Backoff{Min: probe.PollInterval / 4, Max: maxProbeBackoff}
+	backoff := wait.Backoff{Min: probe.PollInterval / 4, Max: maxProbeBackoff}
 	for {
 		t.recordMoves(mover)
 		select {
@@ -82,7 +82,7 @@ func (t *Tracker) AwaitOwnAddress(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, probe.CallTimeout)
 	defer cancel()
 	for t.cfg.State.Members().HasMoved(t.cfg.Self) && t.ctx.Err() == nil &&
-		retry.For(ctx, probe.PollInterval/10) {
+		wait.For(ctx, probe.PollInterval/10) {
 	}
 }
 
@@ -90,7 +90,7 @@ func (t *Tracker) AwaitOwnAddress(ctx context.Context) {
 // peers may run release 8451e20, which ignores the address in the handshake. Committing the address
 // is not sufficient: such a peer cannot receive the entry if it responds to the old address.
 func (t *Tracker) runAddressAnnouncements() {
-	backoff := retry.Backoff{Min: probe.PollInterval, Max: maxProbeBackoff}
+	backoff := wait.Backoff{Min: probe.PollInterval, Max: maxProbeBackoff}
 	done, logged := map[group.MemberID]bool{t.cfg.Self.ID: true}, make(map[group.MemberID]bool)
 	for pending := true; pending && t.cfg.State.Versions().Level == 0 &&
 		backoff.Wait(t.ctx); {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/kvorum/kvorum/host/internal/hoststate"
 	"github.com/kvorum/kvorum/host/internal/probe"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // The interval between two checks for other groups doubles from the first to the second of these.
@@ -22,7 +22,7 @@ func (t *Tracker) OtherGroups() int { return int(t.otherGroups.Load()) }
 // reveals that they accept conflicting commands.
 func (t *Tracker) runGroupCheck() {
 	var reported []string
-	backoff := retry.Backoff{Min: minGroupCheckInterval, Max: maxGroupCheckInterval}
+	backoff := wait.Backoff{Min: minGroupCheckInterval, Max: maxGroupCheckInterval}
 	for backoff.Wait(t.ctx) {
 		found := t.findOtherGroups()
 		t.otherGroups.Store(int64(len(found)))

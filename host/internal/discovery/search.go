@@ -8,13 +8,13 @@ import (
 	"github.com/kvorum/kvorum/host/hostpb"
 	"github.com/kvorum/kvorum/host/internal/hoststate"
 	"github.com/kvorum/kvorum/host/internal/probe"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 // runPeerSearch looks for the peers to which this member is not connected.
 func (t *Tracker) runPeerSearch() {
-	backoff := retry.Backoff{Min: probe.PollInterval, Max: maxProbeBackoff}
+	backoff := wait.Backoff{Min: probe.PollInterval, Max: maxProbeBackoff}
 	warn := time.AfterFunc(isolationWarnDelay, t.warnIfIsolated)
 	defer warn.Stop()
 	for backoff.Wait(t.ctx) {

@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/host/internal/hoststate"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -20,7 +20,7 @@ var errDivergedBefore = fmt.Errorf("%w before this member's restart", hoststate.
 // CheckMarker keeps a member that stopped with ErrDiverged from serving or applying commands
 // again, for as long as it has Config.Stop. It must be called before the other methods.
 func (m *Monitor) CheckMarker() (halted bool, err error) {
-	marked, err := durable.Exists(m.cfg.FS, MarkerPath(m.cfg.FS, m.cfg.Dir))
+	marked, err := disk.Exists(m.cfg.FS, MarkerPath(m.cfg.FS, m.cfg.Dir))
 	switch {
 	case !marked || m.cfg.Skip:
 	case m.cfg.Stop:
@@ -52,7 +52,7 @@ func (m *Monitor) StopReason(err error, replayEnd group.Index) error {
 			"program; otherwise %s", halted, remedy)
 	case detected:
 		mark := strings.NewReader(halted.Error() + "\n")
-		if err := durable.Replace(m.cfg.FS, MarkerPath(m.cfg.FS, m.cfg.Dir), mark); err != nil {
+		if err := disk.Replace(m.cfg.FS, MarkerPath(m.cfg.FS, m.cfg.Dir), mark); err != nil {
 			m.cfg.Logger.Warn("failed to record the divergence in the data directory", "error", err)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/kvorum/kvorum/host/internal/digest"
 	"github.com/kvorum/kvorum/host/internal/session"
-	"github.com/kvorum/kvorum/internal/util/varint"
+	"github.com/kvorum/kvorum/internal/util/wire"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -120,7 +120,7 @@ func (s *State) HashAt(c *Checkpoint) uint64 {
 }
 
 func (s *State) applyReport(rest []byte) session.Reply {
-	d := varint.Decoder{Rest: rest}
+	d := wire.Decoder{Rest: rest}
 	index, from := group.Index(d.Uint()), group.MemberID(d.Uint())
 	hash, overdue := d.Uint(), d.Count(1) == 1
 	if !d.Done() {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/host/internal/session"
-	"github.com/kvorum/kvorum/internal/util/varint"
+	"github.com/kvorum/kvorum/internal/util/wire"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -100,7 +100,7 @@ func (s *State) Info() CommandInfo {
 }
 
 func (s *State) applyUpgrade(rest []byte) session.Reply {
-	d := varint.Decoder{Rest: rest}
+	d := wire.Decoder{Rest: rest}
 	to := Versions{Level: d.Uint(), Version: d.Uint()}
 	configIndex, now := group.Index(d.Uint()), int64(d.Uint())
 	if !d.Done() || to.Level == 0 {

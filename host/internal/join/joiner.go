@@ -21,7 +21,7 @@ import (
 	"github.com/kvorum/kvorum/host/internal/hoststate"
 	"github.com/kvorum/kvorum/host/internal/probe"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // maxJoinBackoff is the maximum delay between join attempts.
@@ -79,7 +79,7 @@ type contact struct {
 
 // Run probes the addresses in Config.Join until the member has a group.
 func (j *Joiner) Run() {
-	backoff, logged := retry.Backoff{Min: probe.PollInterval, Max: maxJoinBackoff}, ""
+	backoff, logged := wait.Backoff{Min: probe.PollInterval, Max: maxJoinBackoff}, ""
 	for round := 0; !j.hasStarted(); round++ {
 		err := j.findGroup(round)
 		if j.ctx.Err() != nil {

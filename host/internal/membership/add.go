@@ -11,7 +11,7 @@ import (
 	"github.com/kvorum/kvorum/host/hostpb"
 	"github.com/kvorum/kvorum/host/internal/hoststate"
 	"github.com/kvorum/kvorum/host/internal/probe"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -67,7 +67,7 @@ func (m *Manager) waitForHello(
 			return nil, hoststate.BadChange("the server at %s is not a group member: it does "+
 				"not implement kvorum.host.v1.Host", address)
 		}
-		if !retry.For(ctx, probe.PollInterval) {
+		if !wait.For(ctx, probe.PollInterval) {
 			return nil, hoststate.BadChange("no response from %s: start the member before "+
 				"adding it (%s)", address, status.Convert(err).Message())
 		}
@@ -130,7 +130,7 @@ func (m *Manager) AwaitVoter(ctx context.Context, id group.MemberID) error {
 		case m.ctx.Err() != nil:
 			return m.cfg.StoppedError()
 		}
-		if !retry.For(ctx, probe.PollInterval) {
+		if !wait.For(ctx, probe.PollInterval) {
 			return fmt.Errorf("%q was added but is not a voter yet; it is promoted once it has "+
 				"caught up: %w", all[i].Name, context.Cause(ctx))
 		}

@@ -8,7 +8,7 @@ import (
 	"github.com/kvorum/kvorum/host/hostpb"
 	"github.com/kvorum/kvorum/host/internal/hoststate"
 	"github.com/kvorum/kvorum/host/internal/probe"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -20,7 +20,7 @@ func (m *Manager) Run() {
 	var learners sync.WaitGroup
 	defer learners.Wait()
 	var busy sync.Map // learners for which manageLearner is running; a dead one takes seconds
-	for retry.For(m.ctx, probe.PollInterval) {
+	for wait.For(m.ctx, probe.PollInterval) {
 		if m.cfg.Replica.Leadership().Role != replica.Leader {
 			continue
 		}

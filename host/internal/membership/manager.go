@@ -12,7 +12,7 @@ import (
 	"github.com/kvorum/kvorum/host/internal/probe"
 	"github.com/kvorum/kvorum/internal/raft/quorum"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -204,7 +204,7 @@ func (m *Manager) change(
 		if !errors.Is(err, replica.ErrConfigChanged) && !errors.Is(err, replica.ErrReconfiguring) {
 			return err
 		}
-		if !retry.For(ctx, probe.PollInterval) {
+		if !wait.For(ctx, probe.PollInterval) {
 			return err
 		}
 	}

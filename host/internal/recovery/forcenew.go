@@ -12,7 +12,7 @@ import (
 	"github.com/kvorum/kvorum/host/internal/storage"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -35,7 +35,7 @@ func (j *Job) forceNewCluster(ctx context.Context) error {
 		return j.errNothingToForce()
 	}
 	marker := divergence.MarkerPath(j.FS, j.Dir.Path())
-	diverged, err := durable.Exists(j.FS, marker)
+	diverged, err := disk.Exists(j.FS, marker)
 	if err != nil || diverged && j.StopOnDivergence && !j.SkipDivergenceCheck {
 		return cmp.Or(err, fmt.Errorf("%w on this member: force another member or restore a "+
 			"backup; to keep this member's state anyway, delete %s and set "+

@@ -15,9 +15,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/kvorum/kvorum/host/internal/hoststate"
-	"github.com/kvorum/kvorum/internal/testutil/powercut"
+	"github.com/kvorum/kvorum/internal/testutil/faultfs"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -132,7 +132,7 @@ func (k *stateKind) reopen(fs vfs.FS, install bool) (at group.Index, err error) 
 // the recovery.
 func TestHostStateCrashAtEachOperation(t *testing.T) {
 	eachStateKind(t, func(t *testing.T, k *stateKind) {
-		c := powercut.New(testrun.Size(0, 1))
+		c := faultfs.NewCutter(testrun.Size(0, 1))
 		c.SkipRepeats = true
 		defer c.Set(nil)
 		least, staged := group.Index(0), false
@@ -220,7 +220,7 @@ func TestHostStateWithCorruptFiles(t *testing.T) {
 		for path, whole := range filesBelow(t, mem, "state") {
 			for _, damaged := range corrupt(whole) {
 				fs := mem.CrashClone(vfs.CrashCloneCfg{})
-				k.must(durable.Replace(fs, path, bytes.NewReader(damaged)))
+				k.must(disk.Replace(fs, path, bytes.NewReader(damaged)))
 				_, err := k.reopen(fs, false)
 				if err == nil {
 					_, err = k.reopen(fs, true)
@@ -234,7 +234,7 @@ func TestHostStateWithCorruptFiles(t *testing.T) {
 				if refused++; strings.Contains(path, dbPrefix) {
 					continue
 				}
-				k.must(durable.Replace(fs, path, bytes.NewReader(whole)))
+				k.must(disk.Replace(fs, path, bytes.NewReader(whole)))
 				at, err := k.reopen(fs, false)
 				if _, later := k.reopen(fs, true); err != nil || later != nil || at < want {
 					t.Fatalf("%s was %.40q and has been restored: index %d, want %d: %v, %v", path,
@@ -299,7 +299,7 @@ func TestCorruptionOnReadIsFatal(t *testing.T) {
 	for path, whole := range filesBelow(t, mem, "state") {
 		if at := bytes.Index(whole, value[100:200]); at >= 0 {
 			whole[at] ^= 1
-			if err := durable.Replace(mem, path, bytes.NewReader(whole)); err != nil {
+			if err := disk.Replace(mem, path, bytes.NewReader(whole)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -329,7 +329,7 @@ func TestCorruptionAtStartIsAnError(t *testing.T) {
 	for path, whole := range filesBelow(t, mem, "state") {
 		if strings.HasSuffix(path, ".sst") {
 			whole[0] ^= 1
-			if err := durable.Replace(mem, path, bytes.NewReader(whole)); err != nil {
+			if err := disk.Replace(mem, path, bytes.NewReader(whole)); err != nil {
 				t.Fatal(err)
 			}
 		}

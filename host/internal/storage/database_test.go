@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -26,25 +26,25 @@ func TestDiskErrorEndsWaits(t *testing.T) {
 	}
 	flush := func(m *Disk) error { return errors.Join(apply(m), m.Flush()) }
 	for name, c := range map[string]struct {
-		slow disk.OpKind
+		slow simdisk.OpKind
 		call func(*Disk) error
 		// The slow operation ends shortly after waits reports true. The next calls, as many as
 		// within, must include one that waits for it.
 		waits  func(*database) bool
 		within int
 	}{
-		"flush":          {disk.OpCreate, flush, func(*database) bool { return true }, 1},
-		"full memtables": {disk.OpCreate, apply, (*database).isBacklogged, 200},
-		"deep L0":        {disk.OpRead, flush, (*database).isBacklogged, 1},
+		"flush":          {simdisk.OpCreate, flush, func(*database) bool { return true }, 1},
+		"full memtables": {simdisk.OpCreate, apply, (*database).isBacklogged, 200},
+		"deep L0":        {simdisk.OpRead, flush, (*database).isBacklogged, 1},
 	} {
-		for _, diskErr := range []error{nil, disk.ErrInput} {
+		for _, diskErr := range []error{nil, simdisk.ErrInput} {
 			t.Run(fmt.Sprint(name, ",", diskErr), func(t *testing.T) {
-				fs := disk.New(disk.Options{})
+				fs := simdisk.New(simdisk.Options{})
 				m := testDisk(t, fs, diskWith(DiskOptions{MemTableBytes: 64 << 10}))
 				defer m.Close()
 				slow, resume := context.WithCancel(t.Context())
 				defer resume()
-				fs.SetHook(func(op disk.Op) error {
+				fs.SetHook(func(op simdisk.Op) error {
 					if op.Kind != c.slow || !strings.HasSuffix(op.Path, ".sst") {
 						return nil
 					}

@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/raft/statedir"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -30,7 +30,7 @@ func checkKind(fs vfs.FS, dir, kind string) error {
 	for file, stored := range map[string]string{
 		memoryFile: "InMemory", currentFile: "OnDisk", engineFile: "OnEngine",
 	} {
-		if there, err := durable.Exists(fs, fs.PathJoin(dir, file)); err != nil {
+		if there, err := disk.Exists(fs, fs.PathJoin(dir, file)); err != nil {
 			return err
 		} else if there && stored != kind {
 			return fmt.Errorf("%s was created with host.%s, but Config.State uses host.%s: "+
@@ -45,7 +45,7 @@ func checkKind(fs vfs.FS, dir, kind string) error {
 // Otherwise a new, empty state would overwrite whatever is left of the old one.
 func CheckPresent(fs vfs.FS, dir string) error {
 	for _, name := range []string{currentFile, memoryFile, engineFile} {
-		if there, err := durable.Exists(fs, fs.PathJoin(dir, name)); there || err != nil {
+		if there, err := disk.Exists(fs, fs.PathJoin(dir, name)); there || err != nil {
 			return err
 		}
 	}
@@ -109,7 +109,7 @@ func nextDB(current string) (string, error) {
 
 // removeOthers removes all databases except the current one and a completely staged snapshot.
 func (m stateDir) removeOthers(current, next string) error {
-	staged, err := durable.Exists(m.fs, m.join(stagedFile))
+	staged, err := disk.Exists(m.fs, m.join(stagedFile))
 	if err != nil {
 		return err
 	}

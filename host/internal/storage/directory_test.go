@@ -7,14 +7,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // TestCorruptPointerIsRejected flips each bit of a pointer file, and truncates it at each length.
 func TestCorruptPointerIsRejected(t *testing.T) {
 	m := stateDir{fs: vfs.NewMem()}
 	read := func(content []byte) (string, error) {
-		if err := durable.Replace(m.fs, currentFile, bytes.NewReader(content)); err != nil {
+		if err := disk.Replace(m.fs, currentFile, bytes.NewReader(content)); err != nil {
 			t.Fatal(err)
 		}
 		line, _, err := m.readPointer(currentFile)

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kvorum/kvorum/host/internal/hoststate"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -77,7 +77,7 @@ func OpenDisk(o Options, d DiskOptions) (*Disk, error) {
 		stateDir: stateDir{o.FS, o.Dir}, base: newBase(o), opts: d, log: o.Logger,
 		awaitReplay: o.AwaitReplay,
 	}
-	if err := durable.MakeDir(o.FS, o.Dir); err != nil {
+	if err := disk.MakeDir(o.FS, o.Dir); err != nil {
 		return nil, fmt.Errorf("create the state directory: %w", err)
 	}
 	name, checked, err := m.readPointer(currentFile)

@@ -14,7 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/host/internal/hoststate"
 	"github.com/kvorum/kvorum/host/internal/session"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -54,7 +54,7 @@ func OpenEngine(o Options, e Engine) (*EngineState, error) {
 		return nil, errors.New("host: an Engine requires the real file system: set Config.FS to " +
 			"nil and Config.DataDir to a directory, also after hosttest's Network.Config")
 	}
-	err := cmp.Or(checkKind(o.FS, o.Dir, "OnEngine"), durable.MakeDir(o.FS, o.Dir))
+	err := cmp.Or(checkKind(o.FS, o.Dir, "OnEngine"), disk.MakeDir(o.FS, o.Dir))
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +82,7 @@ func OpenEngine(o Options, e Engine) (*EngineState, error) {
 // create creates a member's first database.
 func (m *EngineState) create(first hoststate.Initial) error {
 	dir := m.join(firstDB)
-	if err := cmp.Or(m.fs.RemoveAll(dir), durable.MakeDir(m.fs, dir)); err != nil {
+	if err := cmp.Or(m.fs.RemoveAll(dir), disk.MakeDir(m.fs, dir)); err != nil {
 		return err
 	}
 	if _, err := m.engine.Open(dir); err != nil {
@@ -97,7 +97,7 @@ func (m *EngineState) create(first hoststate.Initial) error {
 	if err == nil {
 		err = m.engine.Sync()
 	}
-	if err := errors.Join(err, m.engine.Close(), durable.SyncDir(m.fs, dir)); err != nil {
+	if err := errors.Join(err, m.engine.Close(), disk.SyncDir(m.fs, dir)); err != nil {
 		return fmt.Errorf("create the database in %s: %w", dir, err)
 	}
 	return m.writePointer(engineFile, firstDB)

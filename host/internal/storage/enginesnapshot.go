@@ -12,8 +12,7 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/kvorum/kvorum/internal/util/diskspace"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -117,12 +116,12 @@ func (m *EngineState) Stage(pos group.Position, from io.Reader) error {
 		if err := r.readHeader(engineMagic, pos); err != nil {
 			return err
 		}
-		if err := durable.MakeDir(m.fs, m.join(name)); err != nil {
+		if err := disk.MakeDir(m.fs, m.join(name)); err != nil {
 			return err
 		}
 		chunks := &chunkReader{from: r}
 		// The engine writes its own files, so its input has to stand in for them.
-		input := diskspace.NewJob(m.fs, m.dir).Reader(chunks)
+		input := disk.NewJob(m.fs, m.dir).Reader(chunks)
 		if err := m.engine.Restore(m.join(name), input); err != nil {
 			return err
 		}
@@ -139,7 +138,7 @@ func (m *EngineState) syncTree(root string) error {
 		case err != nil:
 			return err
 		case entry.IsDir():
-			return durable.SyncDir(m.fs, path)
+			return disk.SyncDir(m.fs, path)
 		}
 		f, err := os.OpenFile(path, os.O_RDWR, 0) // Windows syncs only writable files
 		if errors.Is(err, os.ErrPermission) {

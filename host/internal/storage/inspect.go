@@ -15,7 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/host/internal/hoststate"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -38,7 +38,7 @@ func Inspect(dir string, e Engine, visit func(key, value []byte) error) (*Inspec
 	if err := CheckPresent(vfs.Default, states); err != nil {
 		return nil, err
 	}
-	isEngine, err := durable.Exists(vfs.Default, filepath.Join(states, engineFile))
+	isEngine, err := disk.Exists(vfs.Default, filepath.Join(states, engineFile))
 	if err != nil {
 		return nil, err
 	}

@@ -8,8 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/kvorum/kvorum/internal/util/diskspace"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
@@ -33,7 +32,7 @@ func (m *Disk) openDB(name string, mustExist bool) (*database, error) {
 	}
 	var err error
 	db.DB, err = pebbledb.Open(m.join(name), &pebble.Options{
-		FS: durable.ForPebble(m.fs), DisableWAL: true, ErrorIfNotExists: mustExist,
+		FS: disk.ForPebble(m.fs), DisableWAL: true, ErrorIfNotExists: mustExist,
 		Cache: cache, MemTableSize: uint64(db.memTableBytes),
 		MemTableStopWritesThreshold: noStall, L0StopWritesThreshold: noStall, // see database.commit
 		FormatMajorVersion: databaseFormat, Logger: pebbleLogger{m.log},
@@ -45,7 +44,7 @@ func (m *Disk) openDB(name string, mustExist bool) (*database, error) {
 				db.signalProgress()
 			},
 			CompactionEnd: func(i pebble.CompactionInfo) {
-				denied := diskspace.IsInsufficient(i.Err)
+				denied := disk.IsInsufficient(i.Err)
 				wasDenied := db.compactionDenied.Swap(denied)
 				if denied && !wasDenied {
 					m.log.Warn("postponed merging the database's files; free up disk space",
@@ -55,7 +54,7 @@ func (m *Disk) openDB(name string, mustExist bool) (*database, error) {
 			},
 			DataCorruption: onCorruption(m),
 			BackgroundError: func(err error) {
-				if diskspace.IsInsufficient(err) {
+				if disk.IsInsufficient(err) {
 					return // the compaction is retried
 				}
 				err = fmt.Errorf("database in %s: %w", m.join(name), err)

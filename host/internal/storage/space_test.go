@@ -8,8 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/diskspace"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -29,13 +29,13 @@ func TestSnapshotOnANearlyFullDisk(t *testing.T) {
 	}
 	pos, stream := onDisk.Position(), streamOf(t, onDisk)
 	for _, freeBytes := range []int64{sizeBytes / 2, sizeBytes * 3 / 2, sizeBytes * 9 / 4} {
-		fs := disk.New(disk.Options{})
+		fs := simdisk.New(simdisk.Options{})
 		m := testDisk(t, fs, onDiskOf(appendTo))
 		before, _ := fs.GetDiskUsage("")
 		fs.SetLimit(int64(before.UsedBytes) + freeBytes)
 		err := m.Stage(pos, bytes.NewReader(stream))
 		after, _ := fs.GetDiskUsage("")
-		denied := diskspace.IsInsufficient(err) && after.UsedBytes <= before.UsedBytes
+		denied := disk.IsInsufficient(err) && after.UsedBytes <= before.UsedBytes
 		if fits := freeBytes > 2*sizeBytes; (fits && err != nil) || (!fits && !denied) {
 			t.Errorf("with %d bytes: got %v, and %d bytes left", freeBytes, err, after.AvailBytes)
 		}

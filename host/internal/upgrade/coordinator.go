@@ -10,7 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/host/internal/hoststate"
 	"github.com/kvorum/kvorum/host/internal/probe"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/transport"
@@ -75,7 +75,7 @@ func (c *Coordinator) Admit(g transport.Greeting) error {
 // and logs each rise.
 func (c *Coordinator) Run(ctx context.Context) {
 	logged := c.cfg.State.Versions()
-	for wait := probe.PollInterval; retry.For(ctx, wait); wait = checkInterval {
+	for pause := probe.PollInterval; wait.For(ctx, pause); pause = checkInterval {
 		if c.own.Exceeds(c.cfg.State.Versions()) && c.cfg.IsLeader() {
 			c.tryUpgrade(ctx)
 		}
@@ -118,7 +118,7 @@ func (c *Coordinator) tryUpgrade(ctx context.Context) {
 	ok := err == nil
 	acknowledged := func(p core.Progress) bool { return p.Match >= entry }
 	for deadline := time.Now().Add(probe.CallTimeout); ok && !c.allMembers(ctx, acknowledged); {
-		ok = time.Now().Before(deadline) && retry.For(ctx, probe.PollInterval/10)
+		ok = time.Now().Before(deadline) && wait.For(ctx, probe.PollInterval/10)
 	}
 	if again, _ := c.commonSupport(members); ok && again == to {
 		// After a failure, the next check repeats the attempt.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -51,7 +51,7 @@ func (r *backfill) isDue() bool {
 	if r.done || r.ended == nil {
 		return !r.done
 	}
-	return chans.IsClosed(r.ended) && time.Since(r.began) >= backfillRetryInterval
+	return wait.IsClosed(r.ended) && time.Since(r.began) >= backfillRetryInterval
 }
 
 func (r *backfill) run(from archive.Store, to *diagnostics.Timeline, ended chan struct{}) {

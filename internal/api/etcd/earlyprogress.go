@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/watch"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -26,7 +26,7 @@ type earlyProgress struct {
 }
 
 func (e *earlyProgress) request() {
-	chans.Signal(e.requested)
+	wait.Signal(e.requested)
 }
 
 // notify queues the notifications that are due.

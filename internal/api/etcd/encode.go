@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/internal/util/protofield"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // These types wrap the most frequent responses with handwritten encoders, because the protobuf
@@ -42,8 +42,8 @@ func (a putResponse) AppendTo(b []byte) []byte { return appendHeader(b, a.Header
 
 // AppendTo implements grpcserver.Appender.
 func (a keepAliveResponse) AppendTo(b []byte) []byte {
-	b = protofield.AppendNumber(appendHeader(b, a.Header), 2, uint64(a.ID))
-	return protofield.AppendNumber(b, 3, uint64(a.TTL))
+	b = wire.AppendNumber(appendHeader(b, a.Header), 2, uint64(a.ID))
+	return wire.AppendNumber(b, 3, uint64(a.TTL))
 }
 
 // AppendTo implements grpcserver.Appender.
@@ -61,8 +61,8 @@ func (a rangeResponse) AppendTo(b []byte) []byte {
 
 // appendRangeTotals appends the fields of a RangeResponse that follow its key-value pairs.
 func appendRangeTotals(b []byte, r *pb.RangeResponse) []byte {
-	b = protofield.AppendNumber(b, 3, uint64(protowire.EncodeBool(r.More)))
-	return protofield.AppendNumber(b, 4, uint64(r.Count))
+	b = wire.AppendNumber(b, 3, uint64(protowire.EncodeBool(r.More)))
+	return wire.AppendNumber(b, 4, uint64(r.Count))
 }
 
 // appendHeader appends the response header, which is the first field of every response.
@@ -71,31 +71,31 @@ func appendHeader(b []byte, h *pb.ResponseHeader) []byte {
 		return b
 	}
 	leaderID := h.ProtoReflect().GetUnknown() // see local.LeaderHint
-	size := protofield.NumberSize(h.ClusterId) + protofield.NumberSize(h.MemberId) +
-		protofield.NumberSize(uint64(h.Revision)) +
-		protofield.NumberSize(h.RaftTerm) + len(leaderID)
+	size := wire.NumberSize(h.ClusterId) + wire.NumberSize(h.MemberId) +
+		wire.NumberSize(uint64(h.Revision)) +
+		wire.NumberSize(h.RaftTerm) + len(leaderID)
 	b = protowire.AppendTag(b, headerField, protowire.BytesType)
 	b = protowire.AppendVarint(b, uint64(size))
-	b = protofield.AppendNumber(b, 1, h.ClusterId)
-	b = protofield.AppendNumber(b, 2, h.MemberId)
-	b = protofield.AppendNumber(b, 3, uint64(h.Revision))
-	return append(protofield.AppendNumber(b, 4, h.RaftTerm), leaderID...)
+	b = wire.AppendNumber(b, 1, h.ClusterId)
+	b = wire.AppendNumber(b, 2, h.MemberId)
+	b = wire.AppendNumber(b, 3, uint64(h.Revision))
+	return append(wire.AppendNumber(b, 4, h.RaftTerm), leaderID...)
 }
 
 // appendKeyValue appends one key-value pair of a RangeResponse.
 func appendKeyValue(b []byte, kv *mvccpb.KeyValue) []byte {
 	b = protowire.AppendTag(b, 2, protowire.BytesType)
 	b = protowire.AppendVarint(b, uint64(keyValueSize(kv)))
-	b = protofield.AppendBytes(b, 1, kv.Key)
-	b = protofield.AppendNumber(b, 2, uint64(kv.CreateRevision))
-	b = protofield.AppendNumber(b, 3, uint64(kv.ModRevision))
-	b = protofield.AppendNumber(b, 4, uint64(kv.Version))
-	b = protofield.AppendBytes(b, 5, kv.Value)
-	return protofield.AppendNumber(b, 6, uint64(kv.Lease))
+	b = wire.AppendBytes(b, 1, kv.Key)
+	b = wire.AppendNumber(b, 2, uint64(kv.CreateRevision))
+	b = wire.AppendNumber(b, 3, uint64(kv.ModRevision))
+	b = wire.AppendNumber(b, 4, uint64(kv.Version))
+	b = wire.AppendBytes(b, 5, kv.Value)
+	return wire.AppendNumber(b, 6, uint64(kv.Lease))
 }
 
 func keyValueSize(kv *mvccpb.KeyValue) int {
-	return protofield.BytesSize(kv.Key) + protofield.NumberSize(uint64(kv.CreateRevision)) +
-		protofield.NumberSize(uint64(kv.ModRevision)) + protofield.NumberSize(uint64(kv.Version)) +
-		protofield.BytesSize(kv.Value) + protofield.NumberSize(uint64(kv.Lease))
+	return wire.BytesSize(kv.Key) + wire.NumberSize(uint64(kv.CreateRevision)) +
+		wire.NumberSize(uint64(kv.ModRevision)) + wire.NumberSize(uint64(kv.Version)) +
+		wire.BytesSize(kv.Value) + wire.NumberSize(uint64(kv.Lease))
 }

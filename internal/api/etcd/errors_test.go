@@ -92,9 +92,9 @@ func TestEveryErrorHasARow(t *testing.T) {
 	}
 	found := 0
 	for _, dir := range []string{
-		"kv/auth", "kv/store", "cluster/membership", "../replica", "server", "server/handshake",
-		"server/keys", "server/leases", "server/local", "server/maintenance", "server/members",
-		"server/monitor", "server/peerrpc", "server/request", "server/space", "server/upgrade",
+		"kv/auth", "kv/store", "cluster/membership", "../replica", "member", "member/handshake",
+		"member/keys", "member/leases", "member/local", "member/maintenance", "member/members",
+		"member/monitor", "member/peerrpc", "member/request", "member/space", "member/upgrade",
 	} {
 		pkg, dir := filepath.Base(dir), "../../"+dir
 		files, err := os.ReadDir(dir)

@@ -17,7 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/api/etcd/v3lockpb"
 	"github.com/kvorum/kvorum/internal/kv/lockqueue"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // deafConn discards everything that it receives from the first mention of the lock "lost".
@@ -76,7 +76,7 @@ func (s cleanupSpy) Cleanup(undo func(context.Context) error) <-chan struct{} {
 func TestCancellationKeepsAGrantedLock(t *testing.T) {
 	r := openQueueFixture(t)
 	for r.member.Local.FeatureLevel() < store.MaxFeatureLevel {
-		retry.For(t.Context(), time.Millisecond)
+		wait.For(t.Context(), time.Millisecond)
 	}
 	m, lease := MemberOf(r.member), r.grant(t)
 	spy := cleanupSpy{m.Requests, make(chan (<-chan struct{}), 2)}
@@ -102,7 +102,7 @@ func TestCancellationKeepsAGrantedLock(t *testing.T) {
 	// The member handles the cancellation before a later request on the same connection.
 	deaf.lockLater(t.Context(), "later", lease)
 	for len(find("later")) == 0 {
-		retry.For(t.Context(), time.Millisecond)
+		wait.For(t.Context(), time.Millisecond)
 	}
 	if len(spy.cleanups) > 0 {
 		<-<-spy.cleanups

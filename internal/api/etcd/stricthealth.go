@@ -12,7 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/member/health"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // strictHealth implements Options.StrictHealth. Installers take a successful Status for a member
@@ -31,7 +31,7 @@ func (o Options) strictHealth(m *Member) grpc.UnaryServerInterceptor {
 				return nil, rpctypes.ErrGRPCNotSupportedForLearner
 			}
 		case *pb.StatusRequest:
-			if o.Joined != nil && !chans.IsClosed(o.Joined) {
+			if o.Joined != nil && !wait.IsClosed(o.Joined) {
 				return nil, ErrNotJoined
 			}
 		}

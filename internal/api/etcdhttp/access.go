@@ -8,13 +8,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kvorum/kvorum/internal/util/origin"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // access applies the host and origin checks to requests on the client port, and routes them.
 type access struct {
 	cfg    Config
-	policy origin.Policy
+	policy netutil.OriginPolicy
 	mux    *http.ServeMux
 }
 
@@ -52,7 +52,7 @@ func (a *access) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (a *access) admit(w http.ResponseWriter, r *http.Request) bool {
 	hosts := a.cfg.Hosts
 	if host := hostOf(r); r.TLS == nil && len(hosts) > 0 && !slices.Contains(hosts, host) &&
-		!slices.Contains(hosts, origin.Any) {
+		!slices.Contains(hosts, netutil.AnyOrigin) {
 		a.cfg.Logger.Warn("rejecting HTTP request to prevent DNS rebinding attacks", "host", host)
 		http.Error(w, unknownHost(host), http.StatusMisdirectedRequest)
 		return false

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kvorum/kvorum/internal/util/origin"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // Guard rejects cross-site browser requests on a listener that sends no CORS headers.
@@ -21,8 +21,8 @@ func Guard(cfg Config, next http.Handler) http.Handler {
 }
 
 // policy allows the origins and hosts given in the flags, and the consoles of the other members.
-func (c Config) policy() origin.Policy {
-	return origin.Policy{Origins: c.CORS, Hosts: c.Hosts, URLs: func() (urls []string) {
+func (c Config) policy() netutil.OriginPolicy {
+	return netutil.OriginPolicy{Origins: c.CORS, Hosts: c.Hosts, URLs: func() (urls []string) {
 		for _, m := range c.Member.Members() {
 			urls = append(urls, m.ClientURLs...)
 		}
@@ -32,11 +32,11 @@ func (c Config) policy() origin.Policy {
 
 // listedOrigins returns the origins of --cors as browsers send them, or nil if it has no list.
 func (c Config) listedOrigins() (origins []string) {
-	if slices.Contains(c.CORS, origin.Any) {
+	if slices.Contains(c.CORS, netutil.AnyOrigin) {
 		return nil
 	}
 	for _, text := range c.CORS {
-		if normal, err := origin.Parse(text); err == nil {
+		if normal, err := netutil.ParseOrigin(text); err == nil {
 			text = normal
 		}
 		origins = append(origins, text)
@@ -58,7 +58,7 @@ func isPublic(r *http.Request) bool {
 // admitPage rejects DNS rebinding attempts, and requests whose origin check failed with err. It
 // reports whether the request may be served.
 func (c Config) admitPage(
-	w http.ResponseWriter, r *http.Request, policy origin.Policy, err error,
+	w http.ResponseWriter, r *http.Request, policy netutil.OriginPolicy, err error,
 ) bool {
 	// With authentication enabled, a page that uses DNS rebinding has no credentials and gets only
 	// anonymous access.
@@ -66,7 +66,7 @@ func (c Config) admitPage(
 		err = hostErr
 	}
 	if err == nil {
-		if origin.FromBrowser(r) && origin.Page(r) == "" {
+		if netutil.FromBrowser(r) && netutil.OriginPage(r) == "" {
 			// Over plain HTTP, a browser does not reveal that another site embeds this URL as a
 			// script or an image. This header makes the browser block that.
 			w.Header().Set("Cross-Origin-Resource-Policy", "same-site")
@@ -74,11 +74,11 @@ func (c Config) admitPage(
 		return true
 	}
 	status, remedy := http.StatusForbidden, "to allow the page, add its origin to --cors"
-	if errors.Is(err, origin.ErrRebinding) {
+	if errors.Is(err, netutil.ErrRebinding) {
 		status = http.StatusMisdirectedRequest
 		remedy = "use localhost or an IP address in the URL, or list every name and address " +
 			"that clients use in --host-whitelist, for example NAME,localhost,127.0.0.1"
-	} else if origin.Page(r) == "null" { // --cors does not accept the null origin
+	} else if netutil.OriginPage(r) == "null" { // --cors does not accept the null origin
 		remedy = "serve the page from http://localhost, or from an origin listed in --cors"
 	}
 	http.Error(w, fmt.Sprintf("%v; %s", err, remedy), status)
@@ -113,9 +113,9 @@ func actsWithToken(r *http.Request) bool {
 
 // addCORS adds the CORS headers that let a web page read the response. clusterHeader is allowed
 // only for trusted origins; see access.admit.
-func (c Config) addCORS(w http.ResponseWriter, r *http.Request, p origin.Policy, trusted bool) {
-	allowed := origin.Any
-	if len(c.CORS) > 0 && !slices.Contains(c.CORS, origin.Any) {
+func (c Config) addCORS(w http.ResponseWriter, r *http.Request, p netutil.OriginPolicy, trusted bool) {
+	allowed := netutil.AnyOrigin
+	if len(c.CORS) > 0 && !slices.Contains(c.CORS, netutil.AnyOrigin) {
 		w.Header().Set("Vary", "Origin")
 		if allowed = r.Header.Get("Origin"); !p.Lists(allowed) {
 			return

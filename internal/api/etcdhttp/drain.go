@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/api/portmux"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -59,7 +59,7 @@ func (c *Writes) IsExecuting() bool { return c.active.Load() > c.reading.Load() 
 
 // Wait returns once the writes have their responses, or ctx is done.
 func (c *Writes) Wait(ctx context.Context) {
-	for active := c.active.Load(); active > 0 && ctx.Err() == nil; retry.For(ctx, flushDelay) {
+	for active := c.active.Load(); active > 0 && ctx.Err() == nil; wait.For(ctx, flushDelay) {
 		active = c.active.Load()
 	}
 }

@@ -62,7 +62,7 @@ type Settings struct {
 	// ConsoleReadOnly rejects writes through the console's routes to the gateway.
 	ConsoleReadOnly bool
 	// CORS and Hosts are the values of --cors and --host-whitelist: empty if the flag was not
-	// given, and origin.Any to allow everything. See docs/reference/etcd-http-api.md.
+	// given, and netutil.AnyOrigin to allow everything. See docs/reference/etcd-http-api.md.
 	CORS, Hosts []string
 	// Embedded is set when the member runs inside another program. That program's command line and
 	// expvar variables may contain secrets, so /debug/vars omits them.

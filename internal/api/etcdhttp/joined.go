@@ -9,7 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/api/etcd"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // JoinGate rejects HTTP requests for data until the member has joined its cluster after startup, so
@@ -42,7 +42,7 @@ func (g *JoinGate) isOpen() bool {
 	if g == nil {
 		return true
 	}
-	return chans.IsClosed(g.Joined)
+	return wait.IsClosed(g.Joined)
 }
 
 // admitCall returns an error if a JSON gateway call must be rejected. Browser requests are

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // RemovalGate keeps HTTP writes away from a member that is about to be removed. HTTP/1.1 cannot
@@ -26,7 +26,7 @@ const removalBody = `{"error":"stopped","code":14,"message":` +
 // Close rejects writes for a period, and waits until those in flight have finished or ctx is done.
 func (g *RemovalGate) Close(ctx context.Context, period time.Duration) {
 	g.until.Store(new(time.Now().Add(period)))
-	for g.inFlight.Load() > 0 && retry.For(ctx, time.Millisecond) {
+	for g.inFlight.Load() > 0 && wait.For(ctx, time.Millisecond) {
 	}
 }
 

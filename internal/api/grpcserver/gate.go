@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc/metadata"
 )
@@ -112,7 +112,7 @@ func (g *Gate) pending() <-chan struct{} {
 	if g == nil {
 		return nil
 	}
-	if !chans.IsClosed(g.Ready) {
+	if !wait.IsClosed(g.Ready) {
 		return g.Ready
 	}
 	if g.Outage == nil {
@@ -132,7 +132,7 @@ func (c *conn) delayHandshake() error {
 		return nil
 	}
 	var deadline time.Time // none
-	if !c.gate.Strict || chans.IsClosed(c.gate.Ready) {
+	if !c.gate.Strict || wait.IsClosed(c.gate.Ready) {
 		delay := c.gate.handshakeDelay(c.host)
 		c.currentDelay.Store(int64(delay))
 		defer c.currentDelay.Store(0)

@@ -4,12 +4,12 @@ import (
 	"net"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/testutil/h2spec"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 )
 
 // TestH2spec runs h2spec, the HTTP/2 conformance suite, against the transport. All cases must pass.
 func TestH2spec(t *testing.T) {
-	h2spec.Require(t)
+	testrun.RequireH2Spec(t)
 	s := NewServer(Config{})
 	s.RegisterService(&echoDesc, echoServer{})
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -24,5 +24,5 @@ func TestH2spec(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	h2spec.Run(t, listener.Addr())
+	testrun.RunH2Spec(t, listener.Addr())
 }

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -37,7 +37,7 @@ type holder struct {
 // do not retry a refused call, and gRPC libraries do so at most once. mu is held.
 func (c *conn) divert(st *stream) {
 	st.gated = true
-	inOutage := chans.IsClosed(c.gate.Ready) && c.isGated()
+	inOutage := wait.IsClosed(c.gate.Ready) && c.isGated()
 	if c.leaving || inOutage {
 		// Waiting would not help: the server is stopping, or may need an operator.
 		c.refuseHeld()

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Inline starts a unary call, or handles the first message of a stream, without a goroutine.
@@ -110,7 +110,7 @@ func (c *conn) beginInline(st *stream, message []byte) bool {
 		go c.runInline()
 	case len(*lane) == 1 || !p.deadline.IsZero() &&
 		(c.inliner.armed.IsZero() || p.deadline.Before(c.inliner.armed)):
-		chans.Signal(c.inliner.wake)
+		wait.Signal(c.inliner.wake)
 	}
 	return true
 }

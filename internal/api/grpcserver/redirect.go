@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // redirectPollInterval is how often Redirect checks whether the calls in flight have finished.
@@ -27,7 +27,7 @@ func (s *Server) Redirect(ctx context.Context, period time.Duration, blocks func
 		c.drain()
 	}
 	for _, c := range conns {
-		for c.expectsResponse(blocks) && retry.For(ctx, redirectPollInterval) {
+		for c.expectsResponse(blocks) && wait.For(ctx, redirectPollInterval) {
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -406,7 +406,7 @@ func (c *conn) drop(st *stream, cause error) {
 	st.trailers, st.noTrailers = nil, false
 	c.remove(st)
 	if c.inliner.running {
-		chans.Signal(c.inliner.wake) // the stream may have an inline call
+		wait.Signal(c.inliner.wake) // the stream may have an inline call
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Limits.
@@ -193,7 +193,7 @@ func (p *Port) runAccept() {
 		case p.isClosed():
 			return
 		default:
-			retry.For(p.ctx, acceptRetryDelay)
+			wait.For(p.ctx, acceptRetryDelay)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/kvorum/kvorum/internal/api/raftadmin/raftadminpb"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -124,7 +124,7 @@ func (s *Service) change(
 		case !errors.Is(err, replica.ErrConfigChanged) && !errors.Is(err, replica.ErrReconfiguring):
 			return 0, err
 		}
-		if !retry.For(ctx, pollInterval) {
+		if !wait.For(ctx, pollInterval) {
 			return 0, err
 		}
 	}
@@ -232,7 +232,7 @@ func (s *Service) awaitVoter(ctx context.Context, added group.MemberID, id strin
 		case !m.IsLearner:
 			return nil
 		}
-		if !retry.For(ctx, pollInterval) {
+		if !wait.For(ctx, pollInterval) {
 			return fmt.Errorf("%w: %.*q", errNotVoting, maxIDBytes, id)
 		}
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 )
 
@@ -22,7 +21,7 @@ func NewAlarmCommand() *cobra.Command {
 a member's data differs from that of the other members. The cluster rejects writes while an alarm
 is active. Alarms are cleared automatically only if the members run with --autopilot.`,
 		Example: "  kvorum alarm list\n  kvorum alarm disarm",
-		Args:    suggest.Commands,
+		Args:    cmdutil.SuggestCommands,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	list := &cmdutil.Simple{

@@ -14,7 +14,6 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/member/access"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
@@ -40,7 +39,7 @@ func newAuthCall(
 ) *cobra.Command {
 	c := &authCall{call: call}
 	cmd := &cobra.Command{
-		Use: use, Short: short, Long: long, Example: example, Args: suggest.Exact(args...),
+		Use: use, Short: short, Long: long, Example: example, Args: cmdutil.ExactArgs(args...),
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)

@@ -15,7 +15,6 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/cli/backupcmd"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/clusterops"
 	"github.com/kvorum/kvorum/internal/recovery/snapshotfile"
@@ -56,7 +55,7 @@ background, provided that its data has arrived. "kvorum cluster list" shows the 
   kvorum cluster create b --server-name b.kv.example.com --client-name tenant-b --quota 4GiB
   kvorum cluster create c --from-snapshot backup.db
   kvorum cluster create a-restored --from-archive a --at 2026-12-20T14:03:07Z`,
-		Args: suggest.Exact("NAME"),
+		Args: cmdutil.ExactArgs("NAME"),
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)

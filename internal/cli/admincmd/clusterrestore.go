@@ -6,7 +6,6 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/cli/backupcmd"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -30,7 +29,7 @@ background. "kvorum cluster list --deleted" shows the result.
 To restore a copy next to the running cluster, use "kvorum cluster create COPY --from-archive NAME".`,
 		Example: `  kvorum cluster restore a --at 2026-12-20T14:03:07Z --dry-run
   kvorum cluster restore a --rev 1200`,
-		Args: suggest.Exact("NAME"),
+		Args: cmdutil.ExactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if c.restore = args[0]; c.restore == "" {
 				return usage.Errorf("NAME is empty: specify a logical cluster")

@@ -10,7 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -25,7 +25,7 @@ func NewMemberCommand() *cobra.Command {
 "kvorum status". See docs/operations/clustering.md for the procedures.`,
 		Example: "  kvorum member list\n  kvorum member add node4 --peer-urls " +
 			"http://10.0.0.4:2380\n  kvorum member replace node3 http://10.0.0.9:2380",
-		Args: suggest.Commands,
+		Args: cmdutil.SuggestCommands,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newMemberListCommand(), newMemberAddCommand(), newMemberRemoveCommand(),
@@ -49,7 +49,7 @@ func newMemberListCommand() *cobra.Command {
 its local data, which also works without a quorum.`,
 		Example: `  kvorum member list
   kvorum member list -o json`,
-		Args: suggest.Exact(),
+		Args: cmdutil.ExactArgs(),
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)

@@ -8,7 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
@@ -35,7 +35,7 @@ With --auto-promote=false, it remains a learner until you run "kvorum member pro
 A member that is started with --join adds itself and does not need this command.`,
 		Example: `  kvorum member add node4 --peer-urls http://10.0.0.4:2380
   kvorum member add spare --peer-urls http://10.0.0.5:2380 --auto-promote=false`,
-		Args: suggest.Exact("NAME"),
+		Args: cmdutil.ExactArgs("NAME"),
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)

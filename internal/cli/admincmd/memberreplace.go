@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -35,7 +35,7 @@ If you interrupt the wait, the swap still takes place; run the same command agai
 NEW-URL may be the old member's URL if that member has lost its data directory and is not running.`,
 		Example: `  kvorum member replace node3 http://10.0.0.9:2380
   kvorum member replace 8e9e05c52164694d http://10.0.0.9:2380 -o json`,
-		Args: suggest.Exact("OLD", "NEW-URL"),
+		Args: cmdutil.ExactArgs("OLD", "NEW-URL"),
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)

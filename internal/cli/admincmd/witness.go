@@ -12,7 +12,6 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/statuscmd"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -34,7 +33,7 @@ keys and receives no traffic for ordinary writes. See docs/operations/witness.md
   kvorum witness status
   kvorum witness replace s3://bucket/kvorum
   kvorum witness remove`,
-		Args: suggest.Commands,
+		Args: cmdutil.SuggestCommands,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	const location = `

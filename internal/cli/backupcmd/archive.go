@@ -17,7 +17,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
@@ -95,7 +94,7 @@ pruned, a range is a single point in time.
 REVISIONS shows the first and last revision of a range, and SIZE the total size of its objects.`,
 		Example: "  kvorum archive list /mnt/backup/kvorum\n" +
 			"  kvorum archive list s3://backups/kvorum -o json",
-		Args: suggest.Exact("URL"),
+		Args: cmdutil.ExactArgs("URL"),
 	}
 	var output terminal.OutputFlag
 	output.Add(cmd)
@@ -207,7 +206,7 @@ since repaired with a new base snapshot are reported only by "kvorum archive ver
 every object. Only its --all detects a logical cluster that has no archive at all.`,
 		Example: "  kvorum archive status /mnt/backup/kvorum\n" +
 			"  kvorum archive status s3://backups/kvorum -o json",
-		Args: suggest.Exact("URL"),
+		Args: cmdutil.ExactArgs("URL"),
 	}
 	var output terminal.OutputFlag
 	output.Add(cmd)
@@ -317,7 +316,7 @@ that do not belong to the archive are ignored.
 
 --all also restores the root in $TMPDIR, and checks that each logical cluster has a backup.`,
 		Example: "  kvorum archive verify /mnt/backup/kvorum --all",
-		Args:    suggest.Exact("URL"),
+		Args:    cmdutil.ExactArgs("URL"),
 	}
 	all := cmd.Flags().Bool("all", false,
 		"also check that each logical cluster has a backup; --all=false reads only the root's")
@@ -383,7 +382,7 @@ func newArchiveAcceptCommand() *cobra.Command {
 that usually means a missing mount. If the earlier archive is lost or was removed on purpose, run
 this command to accept the new one, or an empty directory. It takes effect within 10 seconds.`,
 		Example: "  kvorum archive accept /mnt/backup/kvorum",
-		Args:    suggest.Exact("URL"),
+		Args:    cmdutil.ExactArgs("URL"),
 	}
 	var output terminal.OutputFlag
 	output.Add(cmd)

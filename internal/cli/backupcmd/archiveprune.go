@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -35,7 +34,7 @@ Members prune automatically, and record their retention in the archive. A period
 the longest one recorded there.`,
 		Example: "  kvorum archive prune /mnt/backup/kvorum --dry-run\n" +
 			"  kvorum archive prune /mnt/backup/kvorum --all-days 2 --daily-days 14",
-		Args: suggest.Exact("URL"),
+		Args: cmdutil.ExactArgs("URL"),
 	}
 	var output terminal.OutputFlag
 	output.Add(cmd)

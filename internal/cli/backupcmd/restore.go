@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
@@ -84,9 +83,9 @@ For a cluster of several members, run the command once per member, with the same
     --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
-				return cmp.Or(rejectSnapshot(cmd, args[0]), suggest.Exact()(cmd, args))
+				return cmp.Or(rejectSnapshot(cmd, args[0]), cmdutil.ExactArgs()(cmd, args))
 			}
-			return suggest.Exact()(cmd, args)
+			return cmdutil.ExactArgs()(cmd, args)
 		},
 		RunE: c.run,
 	}

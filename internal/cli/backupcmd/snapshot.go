@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/recovery/snapshotfile"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
@@ -42,7 +41,7 @@ is reported with its offset and results in exit status 1.
 For a directory from "kvorum snapshot save --all DIR", verify that all files are intact.`,
 		Example: `  kvorum snapshot status backup.db
   kvorum snapshot status member/snap/db --skip-hash-check -o json`,
-		Args: suggest.Exact("FILE"),
+		Args: cmdutil.ExactArgs("FILE"),
 		RunE: cmdutil.Interruptible(c.run),
 	}
 	c.output.Add(cmd)

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
@@ -73,7 +73,7 @@ witness that the snapshot names, or the archive in --archive. For a test, pass -
 		Example: `  kvorum snapshot restore backup.db --data-dir /var/lib/kvorum/data
   kvorum snapshot restore backup.db --name a --data-dir /var/lib/kvorum/data --initial-cluster-token moved \
     --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380`,
-		Args: suggest.Exact("FILE"),
+		Args: cmdutil.ExactArgs("FILE"),
 	}
 	run := new(RestoreRun)
 	run.AddFlags(cmd)

@@ -18,7 +18,6 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/member/maintenance"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/clusterops"
@@ -67,7 +66,7 @@ If the process is killed, it leaves a FILE.part-... file, which you can delete.
   kvorum snapshot save - | gzip > backup.db.gz
   kvorum snapshot save --cluster a a.db
   kvorum snapshot save --all backup-2026-12-20`,
-		Args: suggest.Exact("FILE"),
+		Args: cmdutil.ExactArgs("FILE"),
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)

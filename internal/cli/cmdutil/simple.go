@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -37,7 +36,7 @@ type Result struct {
 // names, which appear in usage errors.
 func (c *Simple) Command(use, short, long, example string, names ...string) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: use, Short: short, Long: long, Example: example, Args: suggest.Exact(names...),
+		Use: use, Short: short, Long: long, Example: example, Args: ExactArgs(names...),
 		RunE: c.run,
 	}
 	c.Connect.Add(cmd)

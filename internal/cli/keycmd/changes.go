@@ -11,7 +11,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/keycmd/cdc"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/secret"
@@ -26,7 +25,7 @@ func NewChangesCommand() *cobra.Command {
 		Short:   "Stream every change to a file, a program or a URL (change data capture)",
 		Long:    cdc.Help,
 		Example: cdc.Examples,
-		Args:    suggest.Exact(),
+		Args:    cmdutil.ExactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if flags.IsURL() && strings.ContainsAny(flags.To, "@?") { // may hold credentials
 				flags.To = secret.MaskArgument(flags.To)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -43,7 +42,7 @@ compact" does, and requires the same permission.`,
 		Example: `  kvorum del greeting
   kvorum del --prefix users/ --prev-kv
   kvorum del --prefix events/ --compact`,
-		Args: suggest.Exact("KEY"),
+		Args: cmdutil.ExactArgs("KEY"),
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)

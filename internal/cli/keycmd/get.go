@@ -9,7 +9,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -58,7 +57,7 @@ started. With --stale, a read is serializable, and also works without a quorum.`
   kvorum get --prefix users/ --limit 10 -o json
   kvorum get --prefix --keys-only
   kvorum get greeting --rev 7`,
-		Args: suggest.KeyOrAll,
+		Args: cmdutil.KeyOrAll,
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)

@@ -12,8 +12,8 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/keyspb"
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -50,7 +50,7 @@ The exit status is 1 if the key has no retained changes.`,
 		Example: `  kvorum history greeting
   kvorum history greeting --limit 1 -o json
   kvorum history greeting --before 120`,
-		Args: suggest.Exact("KEY"),
+		Args: cmdutil.ExactArgs("KEY"),
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)

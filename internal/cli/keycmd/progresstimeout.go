@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // progressTimer times out requests only while no data flows. It is safe for concurrent use.
@@ -51,7 +51,7 @@ type progressContext struct {
 func (c *progressContext) Done() <-chan struct{} { return c.done }
 
 func (c *progressContext) Err() error {
-	if chans.IsClosed(c.done) {
+	if wait.IsClosed(c.done) {
 		return c.err
 	}
 	return nil

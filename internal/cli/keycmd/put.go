@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/bounded"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
@@ -46,7 +46,7 @@ Read the key to find out.`,
   kvorum put picture - < picture.png
   kvorum put greeting hi --if-mod 7
   kvorum put -- number -1`,
-		Args: suggest.Exact("KEY", "VALUE"),
+		Args: cmdutil.ExactArgs("KEY", "VALUE"),
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)

@@ -14,7 +14,6 @@ import (
 	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -34,7 +33,7 @@ always succeed. If quotas are nested, a write must fit into all of them.`,
 		Example: `  kvorum quota set --prefix /a/ --max-keys 5
   kvorum quota list
   kvorum quota delete --prefix /a/`,
-		Args: suggest.Commands,
+		Args: cmdutil.SuggestCommands,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	list := &cmdutil.Simple{Do: listQuotas}

@@ -12,10 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
@@ -91,7 +90,7 @@ Keys with a lease, such as locks, are omitted, because an import would make them
 		Example: `  kvorum subtree export /app/
   kvorum subtree export /app/ --file app.yaml
   kvorum subtree export /app/ --rev 1200 -o yaml`,
-		Args: suggest.Exact("PREFIX"),
+		Args: cmdutil.ExactArgs("PREFIX"),
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)
@@ -135,7 +134,7 @@ func (c *subtreeExportCommand) run(cmd *cobra.Command, args []string) error {
 	if c.file == "" || c.file == "-" {
 		_, err = text.WriteTo(cmd.OutOrStdout())
 	} else {
-		err = durable.WriteOutput(c.file, text.Bytes(), 0o600) // values may be secrets
+		err = disk.WriteOutput(c.file, text.Bytes(), 0o600) // values may be secrets
 	}
 	if err != nil {
 		return fmt.Errorf("failed to write the export: %w", err)
@@ -161,7 +160,7 @@ UTF-16. Keys that already have the same value are not written. An updated key ke
 			subtreeAtomicityHelp,
 		Example: `  kvorum subtree import app.yaml --dry-run
   kvorum subtree import app.yaml --prefix /app/staging/ --prune`,
-		Args: suggest.Exact("FILE"),
+		Args: cmdutil.ExactArgs("FILE"),
 	}
 	change := addSubtreeChangeFlags(cmd)
 	prefix := cmd.Flags().String("prefix", "",
@@ -235,7 +234,7 @@ holder of a lease might not be allowed to write TO, the keys of that lease are o
 pass --keep-leases.` + subtreeAtomicityHelp,
 		Example: `  kvorum subtree copy /app/staging/ /app/production/ --dry-run
   kvorum subtree copy /app/staging/ /app/production/ --overwrite --atomic`,
-		Args: suggest.Exact("FROM", "TO"),
+		Args: cmdutil.ExactArgs("FROM", "TO"),
 	}
 	if rename {
 		cmd.Use, cmd.Short = "rename FROM TO", "Move the keys under a prefix to another prefix"

@@ -20,9 +20,9 @@ import (
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -153,7 +153,7 @@ func sendAuthRequest[Req, Resp any](
 func sendSubtreeRequest[Req, Resp any](
 	ctx context.Context, c subtreeClient, send func(context.Context, Req) (Resp, error), req Req,
 ) (Resp, error) {
-	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: 2 * time.Second}
+	backoff := wait.Backoff{Min: 100 * time.Millisecond, Max: 2 * time.Second}
 	timeout := c.timeout
 	if m, ok := any(req).(proto.Message); ok {
 		timeout = max(timeout, timeout*time.Duration(1+proto.Size(m)/bufferedBytesPerTimeout))

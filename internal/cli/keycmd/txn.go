@@ -11,7 +11,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
@@ -59,7 +58,7 @@ The output is SUCCESS or FAILURE, depending on the branch taken, followed by the
 operation. The exit status is 0 for both branches.`,
 		Example: `  printf 'if\n version lock = 0\nthen\n put lock me\nelse\n get lock\n' | kvorum txn
   kvorum txn --file change.txn -o json`,
-		Args: suggest.Exact(),
+		Args: cmdutil.ExactArgs(),
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)

@@ -14,14 +14,14 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 type watchCommand struct {
@@ -55,7 +55,7 @@ cluster was restored or replaced.`,
 		Example: `  kvorum watch greeting
   kvorum watch --prefix users/ -o json
   kvorum watch --prefix "" --rev 1 --limit 10`,
-		Args: suggest.KeyOrAll,
+		Args: cmdutil.KeyOrAll,
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)
@@ -161,7 +161,7 @@ func reportRejection(ctx context.Context, conn *client.Client, out io.Writer) (s
 	ctx, cancel := context.WithCancel(ctx)
 	var probing sync.WaitGroup
 	probing.Go(func() {
-		for retry.For(ctx, probeInterval) {
+		for wait.For(ctx, probeInterval) {
 			request, done := context.WithTimeout(ctx, client.DefaultAnswerTimeout)
 			_, err := conn.MemberList(request, false)
 			done()

@@ -10,8 +10,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client/session"
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
@@ -26,7 +26,7 @@ revoked or expires. A lease expires when its TTL elapses without a keep-alive. L
 hexadecimal. In the JSON form of a key, the ID is in the field lease_id.`,
 		Example: `  kvorum lease grant 60
   kvorum lease list`,
-		Args: suggest.Commands,
+		Args: cmdutil.SuggestCommands,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newLeaseGrantCommand(), newLeaseRevokeCommand(), newLeaseKeepAliveCommand(),
@@ -49,7 +49,7 @@ func newLeaseGrantCommand() *cobra.Command {
 10m. The cluster raises a TTL that is shorter than 1.5 election timeouts.`,
 		Example: `  kvorum lease grant 60
   kvorum put --lease $(kvorum lease grant 10m -o json | jq -r .id) session alive`,
-		Args: suggest.Exact("TTL"),
+		Args: cmdutil.ExactArgs("TTL"),
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)
@@ -117,7 +117,7 @@ func newLeaseRevokeCommand() *cobra.Command {
 		Short:   "Revoke a lease and delete its keys",
 		Long:    "Revoke a lease. All keys attached to it are deleted in a single revision.",
 		Example: `  kvorum lease revoke 7587862094606155`,
-		Args:    suggest.Exact("ID"),
+		Args:    cmdutil.ExactArgs("ID"),
 		RunE:    c.run,
 	}
 	c.connect.Add(cmd)
@@ -163,7 +163,7 @@ func newLeaseTTLCommand() *cobra.Command {
 fails if the lease does not exist or has expired.`,
 		Example: `  kvorum lease ttl 7587862094606155
   kvorum lease ttl 7587862094606155 --keys`,
-		Args: suggest.Exact("ID"),
+		Args: cmdutil.ExactArgs("ID"),
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)
@@ -226,7 +226,7 @@ func newLeaseListCommand() *cobra.Command {
 		Short:   "List all leases",
 		Long:    "List the IDs of all leases, one per line.",
 		Example: `  kvorum lease list`,
-		Args:    suggest.Exact(),
+		Args:    cmdutil.ExactArgs(),
 		RunE:    c.run,
 	}
 	c.connect.Add(cmd)
@@ -272,7 +272,7 @@ func newLeaseKeepAliveCommand() *cobra.Command {
 fails if the lease does not exist, or if no member responds for a full TTL.`,
 		Example: `  kvorum lease keep-alive 7587862094606155
   kvorum lease keep-alive 7587862094606155 --once`,
-		Args: suggest.Exact("ID"),
+		Args: cmdutil.ExactArgs("ID"),
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)

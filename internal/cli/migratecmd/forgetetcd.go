@@ -6,7 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
-	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
@@ -25,7 +25,7 @@ snapshot ("kvorum snapshot save").
 The command fails while the migration is incomplete. Without --force, it also fails if the
 files may contain data that Kvorum does not have, such as v2 keys or writes after a rollback.`,
 		Example: `  kvorum forget-etcd /var/lib/etcd`,
-		Args:    suggest.Exact("DIRECTORY"),
+		Args:    cmdutil.ExactArgs("DIRECTORY"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			size, err := migration.Forget(vfs.Default, args[0], force)
 			if err != nil {

@@ -7,8 +7,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/migratecmd/migrate"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
@@ -39,17 +37,17 @@ type migrateCommand struct {
 	output terminal.OutputFlag
 }
 
-func (c *migrateCommand) cluster() (migrate.Cluster, error) {
+func (c *migrateCommand) cluster() (Cluster, error) {
 	if err := c.flags.CheckTimeout(); err != nil {
-		return migrate.Cluster{}, err
+		return Cluster{}, err
 	}
 	cfg, err := c.flags.Config(c.flags.List())
-	return migrate.Cluster{Config: cfg, Timeout: c.flags.Timeout}, err
+	return Cluster{Config: cfg, Timeout: c.flags.Timeout}, err
 }
 
 // print prints a report, and returns the error that produces its exit status.
 func (c *migrateCommand) print(
-	out io.Writer, report interface{ Print(io.Writer) }, result migrate.Result,
+	out io.Writer, report interface{ Print(io.Writer) }, result Result,
 ) error {
 	if !c.output.JSON() {
 		report.Print(out)
@@ -57,9 +55,9 @@ func (c *migrateCommand) print(
 		return err
 	}
 	switch result {
-	case migrate.Failed:
+	case Failed:
 		return procgroup.ExitError{Status: exitCheckFailed}
-	case migrate.Unchecked:
+	case Unchecked:
 		return procgroup.ExitError{Status: exitUnchecked}
 	}
 	return nil
@@ -120,8 +118,8 @@ func (c *migrateCheckCommand) run(cmd *cobra.Command, args []string) error {
 	}
 	var noSource error
 	if source == nil {
-		if c.pid, noSource = migrate.FindProcess("/"); noSource == nil {
-			source, noSource = migrate.FromProcess("/", c.pid)
+		if c.pid, noSource = FindProcess("/"); noSource == nil {
+			source, noSource = FromProcess("/", c.pid)
 		}
 	}
 	if c.memory != "" {
@@ -134,7 +132,7 @@ func (c *migrateCheckCommand) run(cmd *cobra.Command, args []string) error {
 		}
 	}
 	progress := terminal.NewProgress(cmd.ErrOrStderr())
-	report := migrate.Check(cmd.Context(), cluster, source, noSource,
+	report := Check(cmd.Context(), cluster, source, noSource,
 		func(step string) { progress.Show("%s", step) })
 	progress.End()
 	return c.print(cmd.OutOrStdout(), report, report.Result)
@@ -143,7 +141,7 @@ func (c *migrateCheckCommand) run(cmd *cobra.Command, args []string) error {
 // givenSource reads the source that the flags select. It returns nil if they select none.
 func (c *migrateCheckCommand) givenSource(
 	cmd *cobra.Command, args []string,
-) (source *migrate.Source, err error) {
+) (source *Source, err error) {
 	process := cmd.Flags().Changed("pid")
 	direct := cmd.ArgsLenAtDash() == 0 || c.configFile != "" || c.envFile != ""
 	switch {
@@ -151,18 +149,18 @@ func (c *migrateCheckCommand) givenSource(
 		return nil, usage.Errorf("--pid and --manifest cannot be combined with another source of " +
 			"etcd's flags")
 	case process:
-		return migrate.FromProcess("/", c.pid)
+		return FromProcess("/", c.pid)
 	case c.manifest != "":
-		return migrate.FromManifest("/", c.manifest)
+		return FromManifest("/", c.manifest)
 	case !direct:
 		return nil, nil
 	}
-	source = &migrate.Source{
+	source = &Source{
 		Origin: "the command line and environment", Arguments: args, Environment: os.Environ(),
 	}
 	if c.envFile != "" {
 		source.Origin = c.envFile
-		source.Environment, err = migrate.ReadEnvironmentFile(c.envFile)
+		source.Environment, err = ReadEnvironmentFile(c.envFile)
 	}
 	if c.configFile != "" {
 		source.Origin = c.configFile
@@ -187,7 +185,7 @@ Exit status: 0 on success, 3 if the data differs, and 4 if a member did not resp
 comparison is incomplete.`,
 		Example: `  kvorum migrate status --endpoints 10.0.0.1:2379
   kvorum migrate status --skip-compare -o json`,
-		Args: suggest.Exact(),
+		Args: cmdutil.ExactArgs(),
 		RunE: c.run,
 	}
 	c.flags.Add(cmd)
@@ -207,7 +205,7 @@ func (c *migrateStatusCommand) run(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	progress := terminal.NewProgress(cmd.ErrOrStderr())
-	report, err := migrate.Status(cmd.Context(), cluster, !c.skipCompare,
+	report, err := Status(cmd.Context(), cluster, !c.skipCompare,
 		func(step string) { progress.Show("%s", step) })
 	progress.End()
 	if err != nil {

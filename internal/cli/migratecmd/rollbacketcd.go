@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
-	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
@@ -33,7 +33,7 @@ etcd continues from the time of the migration, WITHOUT the writes that Kvorum ac
 To keep those writes, use "kvorum snapshot save" and "etcdutl snapshot restore" instead.
 Kvorum's data is renamed, not deleted.`,
 		Example: `  kvorum rollback-to-etcd /var/lib/etcd`,
-		Args:    suggest.Exact("DIRECTORY"),
+		Args:    cmdutil.ExactArgs("DIRECTORY"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			peerTLS, err := peer.Client()
 			if err != nil {

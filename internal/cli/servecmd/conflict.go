@@ -21,7 +21,6 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/feature/logical"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
@@ -60,7 +59,7 @@ application built on package host logs its conflicts: stop each member of the si
 move its data directory away, remove it from the group, and let it join again.`,
 		Example: `  kvorum conflict --endpoints 10.0.0.1:2379
   kvorum conflict --endpoints 10.0.0.1:2379 --keep node1 --data-dir /var/lib/kvorum/data`,
-		Args: suggest.Exact(),
+		Args: cmdutil.ExactArgs(),
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)

@@ -18,7 +18,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/servecmd/tcpproxy"
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/node/daemon"
@@ -171,7 +170,7 @@ func runGateway(ctx context.Context, args []string, std daemon.Streams) error {
 			"client addresses with --endpoints")
 	}
 	log := daemon.JSONLogger(std.ErrOut, slog.LevelInfo)
-	g, err := tcpproxy.New(*endpoints, *retry, log)
+	g, err := newProxy(*endpoints, *retry, log)
 	if err != nil {
 		return usage.Errorf("etcd gateway --endpoints: %w", err)
 	}

@@ -29,5 +29,5 @@ func (d *daysOrDuration) Set(text string) error {
 func (d *daysOrDuration) String() string { return time.Duration(*d).String() }
 func (d *daysOrDuration) Type() string   { return "duration" }
 
-// ExplainsErrors makes package suggest show the error from Set. Its own advice is to append "s".
+// ExplainsErrors makes package cmdutil show the error from Set. Its own advice is to append "s".
 func (d *daysOrDuration) ExplainsErrors() {}

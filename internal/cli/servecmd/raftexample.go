@@ -11,10 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
-	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -49,7 +48,7 @@ See docs/reference/raftexample.md.`,
   curl -L http://127.0.0.1:12380/my-key
   curl -L http://127.0.0.1:12380/4 -XPOST -d http://127.0.0.1:42379
   ln -s /usr/local/bin/kvorum /usr/local/bin/raftexample`,
-		Args: suggest.Exact(),
+		Args: cmdutil.ExactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			flags, member, err := c.member()
 			if err != nil {
@@ -78,7 +77,7 @@ See docs/reference/raftexample.md.`,
 // member translates raftexample's flags to member flags, and returns those with the resulting node
 // configuration.
 func (c *raftexampleCommand) member() (*config.Config, *node.Config, error) {
-	urls := address.Split(c.cluster)
+	urls := netutil.SplitAddress(c.cluster)
 	switch {
 	case c.id < 1 || c.id > len(urls):
 		return nil, nil, usage.Errorf("invalid --id %d: must be this member's position in "+
@@ -94,7 +93,7 @@ func (c *raftexampleCommand) member() (*config.Config, *node.Config, error) {
 		if u, err := url.Parse(text); err != nil || u.Hostname() == "" {
 			return nil, nil, usage.Errorf("--cluster: invalid URL %q: expected http://host:port%s",
 				text,
-				address.Hint(text))
+				netutil.AddressHint(text))
 		}
 		name := strconv.Itoa(i + 1)
 		members = append(members, name+"="+text)

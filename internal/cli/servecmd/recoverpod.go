@@ -20,8 +20,8 @@ import (
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/bounded"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
 // A pod has no shell, and its member cannot be stopped while a command runs next to it. kvorum
@@ -57,7 +57,7 @@ func (r restartRequest) save(dataDir string) error {
 	if err != nil {
 		return err
 	}
-	return durable.WriteOutput(filepath.Join(dataDir, recoverRequestFile), data, 0o644)
+	return disk.WriteOutput(filepath.Join(dataDir, recoverRequestFile), data, 0o644)
 }
 
 // removeRestartRequest durably removes the request, if there is one.
@@ -66,7 +66,7 @@ func removeRestartRequest(dataDir string) error {
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	return cmp.Or(err, durable.SyncDir(vfs.Default, dataDir))
+	return cmp.Or(err, disk.SyncDir(vfs.Default, dataDir))
 }
 
 // flagsOfProcess returns the flags of a running kvorum serve.
@@ -162,7 +162,7 @@ func (r restartRequest) execute(
 		return err
 	}
 	begun := filepath.Join(cfg.DataDir, recoveringFile)
-	if err := durable.Rename(vfs.Default, filepath.Join(cfg.DataDir, recoverRequestFile),
+	if err := disk.Rename(vfs.Default, filepath.Join(cfg.DataDir, recoverRequestFile),
 		begun); err != nil {
 		return err
 	}
@@ -172,5 +172,5 @@ func (r restartRequest) execute(
 		confirmed:  r.Confirmed,
 	}
 	return errors.Join(c.recover(cmd, flags, member), os.Remove(begun),
-		durable.SyncDir(vfs.Default, cfg.DataDir))
+		disk.SyncDir(vfs.Default, cfg.DataDir))
 }

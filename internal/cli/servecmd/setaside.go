@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/recovery"
@@ -122,7 +121,7 @@ keeps exiting, use "kubectl debug"; see docs/operations/kubernetes.md.`,
 		Example: `  kvorum set-aside /var/lib/kvorum/data
   kvorum set-aside /var/lib/kvorum/data --all
   kvorum set-aside /data --at-restart`,
-		Args: suggest.Exact("DIRECTORY"),
+		Args: cmdutil.ExactArgs("DIRECTORY"),
 		RunE: c.run,
 	}
 	c.add(cmd)

@@ -6,8 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kvorum/kvorum/internal/cli/statuscmd/perfcheck"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -23,7 +22,7 @@ require a running member.`,
   kvorum check disk /var/lib/kvorum
   kvorum check network 10.0.0.2:2380,10.0.0.3:2380
   kvorum check perf --load m`,
-		Args: suggest.Commands,
+		Args: cmdutil.SuggestCommands,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newCheckDiskCommand(), newCheckNetworkCommand(), newCheckPerfCommand(),
@@ -32,7 +31,7 @@ require a running member.`,
 }
 
 // printVerdicts prints the table of measurements, followed by the result of each limit check.
-func printVerdicts(out io.Writer, t *terminal.Table, verdicts []perfcheck.Verdict) {
+func printVerdicts(out io.Writer, t *terminal.Table, verdicts []Verdict) {
 	t.Print(out)
 	for _, v := range verdicts {
 		fmt.Fprintln(out, v)

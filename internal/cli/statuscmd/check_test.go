@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/statuscmd/perfcheck"
 )
 
 // slowDisk is a file system whose nth sync takes take(n), and then fails if failed is set.
@@ -72,7 +71,7 @@ func TestCheckDisk(t *testing.T) {
 			if err := disk.MkdirAll("d", 0o700); err != nil {
 				t.Fatal(err)
 			}
-			command := &checkDiskCommand{Disk: perfcheck.Disk{
+			command := &checkDiskCommand{Disk: Disk{
 				Writes: 200, WriteBytes: 100, Limit: 10 * time.Millisecond, FS: disk,
 			}}
 			r := runCommand(t, command.run, "d")
@@ -126,7 +125,7 @@ func TestCheckNetwork(t *testing.T) {
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			command := &checkNetworkCommand{Network: perfcheck.Network{
+			command := &checkNetworkCommand{Network: Network{
 				Count: 50, Limit: 50 * time.Millisecond,
 				Dial: func(ctx context.Context, address string) (net.Conn, error) {
 					if address == "dropped:1" {
@@ -168,8 +167,8 @@ func (c lossyConn) Write(p []byte) (int, error) {
 func TestCheckNetworkFindsLostPackets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		listener := bufconn.Listen(1 << 20)
-		go func() { _ = perfcheck.Accept(t.Context(), listener) }()
-		command := &checkNetworkCommand{Network: perfcheck.Network{
+		go func() { _ = Accept(t.Context(), listener) }()
+		command := &checkNetworkCommand{Network: Network{
 			Count: 1, Limit: time.Second,
 			Dial: func(ctx context.Context, address string) (net.Conn, error) {
 				conn, err := listener.DialContext(ctx)

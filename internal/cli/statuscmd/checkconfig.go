@@ -8,8 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/migratecmd/migrate"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/cli/migratecmd"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -38,7 +37,7 @@ Run the command on the member's machine, as the user of the service. The member 
 			if len(files) == 0 && (len(flags) > 0 || envFile != "") {
 				return nil
 			}
-			return suggest.Exact("FILE")(cmd, files)
+			return cmdutil.ExactArgs("FILE")(cmd, files)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			in, err := memberInput(cmd, args, envFile)
@@ -97,7 +96,7 @@ func memberInput(cmd *cobra.Command, args []string, envFile string) (in config.I
 	}
 	in.Arguments = flags
 	if cmd.Flags().Changed("env-file") {
-		in.Environment, err = migrate.ReadEnvironmentFile(envFile)
+		in.Environment, err = migratecmd.ReadEnvironmentFile(envFile)
 	}
 	return in, err
 }

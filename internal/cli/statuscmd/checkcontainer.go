@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -32,7 +32,7 @@ In a container without a member, the command checks that one of the endpoints re
 fails.`,
 		Example: `  kvorum check container
   kvorum check container --ready`,
-		Args: suggest.Exact(),
+		Args: cmdutil.ExactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := c.check(cmd.Context()); err != nil {
 				return fmt.Errorf("check container: %w", err)

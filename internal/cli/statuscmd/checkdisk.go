@@ -10,20 +10,18 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/statuscmd/perfcheck"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/eintr"
 )
 
 type checkDiskCommand struct {
-	perfcheck.Disk
+	Disk
 	output terminal.OutputFlag
 }
 
 func newCheckDiskCommand() *cobra.Command {
-	c := &checkDiskCommand{Disk: perfcheck.Disk{FS: eintr.FS(vfs.Default)}}
+	c := &checkDiskCommand{Disk: Disk{FS: eintr.FS(vfs.Default)}}
 	cmd := &cobra.Command{
 		Use:   "disk DIRECTORY",
 		Short: "Measure disk sync (fsync) latency",
@@ -35,7 +33,7 @@ afterward. Run the check on the disk that will hold --data-dir, while no importa
 using that disk.`,
 		Example: `  kvorum check disk /var/lib/kvorum
   kvorum check disk /var/lib/kvorum --writes 20000 --limit 5ms -o json`,
-		Args: suggest.Exact("DIRECTORY"),
+		Args: cmdutil.ExactArgs("DIRECTORY"),
 		RunE: c.run,
 	}
 	c.output.Add(cmd)
@@ -50,12 +48,12 @@ using that disk.`,
 
 func (c *checkDiskCommand) run(cmd *cobra.Command, args []string) error {
 	switch {
-	case c.Writes < 1 || c.Writes > perfcheck.MaxWrites:
+	case c.Writes < 1 || c.Writes > MaxWrites:
 		return usage.Errorf("invalid --writes %d: must be between 1 and %d", c.Writes,
-			perfcheck.MaxWrites)
-	case c.WriteBytes < 1 || c.WriteBytes > perfcheck.MaxWriteBytes:
+			MaxWrites)
+	case c.WriteBytes < 1 || c.WriteBytes > MaxWriteBytes:
 		return usage.Errorf("invalid --bytes %d: must be between 1 and %d", c.WriteBytes,
-			perfcheck.MaxWriteBytes)
+			MaxWriteBytes)
 	case c.Limit <= 0:
 		return usage.Errorf("invalid --limit %v: must be a positive duration, such as 10ms",
 			c.Limit)
@@ -74,7 +72,7 @@ func (c *checkDiskCommand) run(cmd *cobra.Command, args []string) error {
 		err = terminal.PrintJSON(out, report)
 	} else {
 		var t terminal.Table
-		t.Add(append(perfcheck.Headings, "SYNCS/S")...)
+		t.Add(append(Headings, "SYNCS/S")...)
 		t.Add(append(report.Syncs.Cells(), fmt.Sprintf("%.0f", report.SyncsPerSecond))...)
 		printVerdicts(out, &t, report.Verdicts)
 	}

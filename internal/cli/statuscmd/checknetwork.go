@@ -12,18 +12,16 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/statuscmd/perfcheck"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/node/config"
-	"github.com/kvorum/kvorum/internal/util/address"
-	"github.com/kvorum/kvorum/internal/util/netprobe"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
 type checkNetworkCommand struct {
-	perfcheck.Network
+	Network
 	output terminal.OutputFlag
 	listen string
 	member []string // flags of kvorum serve
@@ -31,7 +29,7 @@ type checkNetworkCommand struct {
 
 func newCheckNetworkCommand() *cobra.Command {
 	var d net.Dialer
-	c := &checkNetworkCommand{Network: perfcheck.Network{
+	c := &checkNetworkCommand{Network: Network{
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
 			return d.DialContext(ctx, "tcp", address)
 		},
@@ -92,14 +90,14 @@ func (c *checkNetworkCommand) run(cmd *cobra.Command, args []string) error {
 		return c.accept(cmd)
 	}
 	switch {
-	case c.Count < 1 || c.Count > perfcheck.MaxRoundTrips:
+	case c.Count < 1 || c.Count > MaxRoundTrips:
 		return usage.Errorf("invalid --count %d: must be between 1 and %d", c.Count,
-			perfcheck.MaxRoundTrips)
+			MaxRoundTrips)
 	case c.Limit <= 0:
 		return usage.Errorf("invalid --limit %v: must be a positive duration, such as 50ms",
 			c.Limit)
 	}
-	addresses, err := perfcheck.ParseAddresses(args[0])
+	addresses, err := ParseAddresses(args[0])
 	if err != nil {
 		return err
 	}
@@ -110,12 +108,12 @@ func (c *checkNetworkCommand) run(cmd *cobra.Command, args []string) error {
 	p := terminal.NewProgress(cmd.ErrOrStderr())
 	report := c.Check(cmd.Context(), addresses, p.Show)
 	p.End()
-	for i, given := range address.Split(args[0]) {
+	for i, given := range netutil.SplitAddress(args[0]) {
 		if v := &report.Verdicts[i]; report.Addresses[i].Failed == 0 {
 			note, err := c.testPeer(cmd.Context(), peers, given, addresses[i])
 			if v.Text += note; err != nil {
 				report.OK, report.Addresses[i].Error = false, err.Error()
-				*v = perfcheck.Verdict{Text: addresses[i] + ": " + describeFailure(err)}
+				*v = Verdict{Text: addresses[i] + ": " + describeFailure(err)}
 			}
 		}
 	}
@@ -127,7 +125,7 @@ func (c *checkNetworkCommand) run(cmd *cobra.Command, args []string) error {
 		err = terminal.PrintJSON(out, report)
 	} else {
 		var t terminal.Table
-		t.Add(append([]string{"ADDRESS"}, append(perfcheck.Headings, "FAILED")...)...)
+		t.Add(append([]string{"ADDRESS"}, append(Headings, "FAILED")...)...)
 		for _, a := range report.Addresses {
 			t.Add(append([]string{a.Address}, append(a.RoundTrips.Cells(),
 				fmt.Sprint(a.Failed))...)...)
@@ -174,13 +172,13 @@ func (c *checkNetworkCommand) testPeer(
 	if peers.TLS != nil && !strings.HasPrefix(given, scheme) {
 		scheme = "https://"
 	}
-	link := netprobe.Prober{Dial: c.Dial, TLS: peers.TLS}.Probe(ctx, scheme+hostPort)
-	if link.Outcome == netprobe.LargePacketsLost { // the handshake would only time out
+	link := netutil.Prober{Dial: c.Dial, TLS: peers.TLS}.Probe(ctx, scheme+hostPort)
+	if link.Outcome == netutil.LargePacketsLost { // the handshake would only time out
 		return "", errLargePacketsLost
 	}
 	note, err = c.handshake(ctx, peers, given, hostPort)
-	if link.Clock.Exceeds(netprobe.MaxClockSkew) {
-		note += "; its clock is " + netprobe.DescribeOffset(link.Clock.Estimate) +
+	if link.Clock.Exceeds(netutil.MaxClockSkew) {
+		note += "; its clock is " + netutil.DescribeOffset(link.Clock.Estimate) +
 			" the local one: check the time synchronization"
 	}
 	return note, err
@@ -224,7 +222,7 @@ func (c *checkNetworkCommand) handshake(
 
 // accept accepts connections on the --listen address until the command is interrupted.
 func (c *checkNetworkCommand) accept(cmd *cobra.Command) error {
-	addresses, err := perfcheck.ParseAddresses(c.listen)
+	addresses, err := ParseAddresses(c.listen)
 	if err != nil {
 		return err
 	}
@@ -235,7 +233,7 @@ func (c *checkNetworkCommand) accept(cmd *cobra.Command) error {
 	fmt.Fprintf(cmd.OutOrStdout(),
 		"listening on %s until Ctrl-C; on the other machines, run: kvorum check network %s\n",
 		listener.Addr(), listener.Addr())
-	if err := perfcheck.Accept(cmd.Context(), listener); err != nil {
+	if err := Accept(cmd.Context(), listener); err != nil {
 		return fmt.Errorf("check network: %w", err)
 	}
 	return nil

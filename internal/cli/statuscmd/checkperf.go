@@ -11,8 +11,6 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/statuscmd/perfcheck"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -24,7 +22,7 @@ type checkPerfCommand struct {
 	connect clientflags.Flags
 	output  terminal.OutputFlag
 	load    string
-	keys    perfcheck.Keys
+	keys    Keys
 }
 
 func newCheckPerfCommand() *cobra.Command {
@@ -49,7 +47,7 @@ Keys are written under --prefix, which must be unused, and are deleted afterward
 affects other clients of the cluster.`,
 		Example: `  kvorum check perf
   kvorum check perf --load l --endpoints 10.0.0.1:2379 -o json`,
-		Args: suggest.Exact(),
+		Args: cmdutil.ExactArgs(),
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)
@@ -66,7 +64,7 @@ affects other clients of the cluster.`,
 }
 
 func (c *checkPerfCommand) run(cmd *cobra.Command, _ []string) error {
-	load, name, ok := perfcheck.LoadNamed(c.load)
+	load, name, ok := LoadNamed(c.load)
 	if !ok {
 		return usage.Errorf("invalid --load %s: expected s, m, l or xl", c.load)
 	}
@@ -114,12 +112,12 @@ func (c *checkPerfCommand) run(cmd *cobra.Command, _ []string) error {
 	return cleanupErr
 }
 
-func (c *checkPerfCommand) print(out io.Writer, r perfcheck.LoadReport) error {
+func (c *checkPerfCommand) print(out io.Writer, r LoadReport) error {
 	if c.output.JSON() {
 		return terminal.PrintJSON(out, r)
 	}
 	var t terminal.Table
-	t.Add(append(perfcheck.Headings, "WRITES/S")...)
+	t.Add(append(Headings, "WRITES/S")...)
 	t.Add(append(r.Writes.Cells(), fmt.Sprintf("%.0f", r.WritesPerSecond))...)
 	printVerdicts(out, &t, r.Verdicts)
 	word := "PASS"

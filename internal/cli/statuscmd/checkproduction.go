@@ -14,7 +14,6 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/servecmd/provision"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -34,7 +33,7 @@ startup checks, are included. Every member also tests its access to the backup.
 The command requires the root role, and changes nothing. The exit status is 0 if there are at most
 warnings.`,
 		Example: "  kvorum check production\n  kvorum check production -o json",
-		Args:    suggest.Exact(),
+		Args:    cmdutil.ExactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			findings, err := checkProduction(cmd.Context(), &connect)
 			if err != nil {

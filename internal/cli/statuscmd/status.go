@@ -13,15 +13,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/clusterops"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // statusInterval is the delay between two checks with --wait.
@@ -65,7 +64,7 @@ With --bundle, the exit status is 0 if the file was saved.`,
   kvorum status --endpoints 127.0.0.1:22379 -o json
   kvorum status --can-stop node2 --wait --timeout 10m
   kvorum status --bundle kvorum-bundle.json`,
-		Args: suggest.Exact(),
+		Args: cmdutil.ExactArgs(),
 		RunE: c.run,
 	}
 	c.connect.Add(cmd)
@@ -172,7 +171,7 @@ func (c *statusCommand) repeat(
 			shown = o.problem
 			fmt.Fprintln(cmd.ErrOrStderr(), "waiting: "+textutil.OneLine(shown))
 		}
-		if !retry.For(waiting, statusInterval) {
+		if !wait.For(waiting, statusInterval) {
 			return o, err
 		}
 	}

@@ -14,9 +14,9 @@ import (
 	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/member/traffic"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // topInterval is the refresh interval of top --watch.
@@ -89,7 +89,7 @@ func (c *topCommand) run(cmd *cobra.Command) error {
 		if err := c.print(out, top); err != nil || !c.watch {
 			return err
 		}
-		if !retry.For(ctx, topInterval) {
+		if !wait.For(ctx, topInterval) {
 			return nil
 		}
 	}

@@ -3,7 +3,7 @@ package toolcmd
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -36,10 +36,10 @@ See docs/reference/hammer.md for the workloads, checks and faults.`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			left := f.Arguments(args)
-			if hint := suggest.AsFlags(cmd, left, 0); hint != "" {
+			if hint := cmdutil.AsFlags(cmd, left, 0); hint != "" {
 				return usage.Errorf("unknown command %q%s", left[0], hint)
 			}
-			if err := suggest.Commands(cmd, left); err != nil {
+			if err := cmdutil.SuggestCommands(cmd, left); err != nil {
 				return err
 			}
 			ctx, stop := procgroup.NotifyHangup(cmd.Context())
@@ -61,7 +61,7 @@ func newHammerCompareCommand() *cobra.Command {
 comma-separated list of endpoints.`,
 		Example: `  kvorum hammer compare 127.0.0.1:2379 127.0.0.1:12379
   kvorum hammer compare a1:2379,a2:2379,a3:2379 b1:2379,b2:2379,b3:2379 --mix put --runs 5`,
-		Args: suggest.Exact("A", "B"),
+		Args: cmdutil.ExactArgs("A", "B"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, stop := procgroup.NotifyHangup(cmd.Context())
 			defer stop()

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/ops/devcluster"
@@ -56,7 +55,7 @@ type inspectCommand struct {
 }
 
 func (c *inspectCommand) args(cmd *cobra.Command, args []string) error {
-	return suggest.Exact("DIRECTORY")(cmd, args)
+	return cmdutil.ExactArgs("DIRECTORY")(cmd, args)
 }
 
 func (c *inspectCommand) run(cmd *cobra.Command, args []string) error {
@@ -108,7 +107,7 @@ data are not shown. With -o json, each record is one line.`,
 		Example: `  kvorum inspect log /var/lib/kvorum/data
   kvorum inspect log /var/lib/kvorum/data --from 1000 --to 1010 -o json
   kvorum inspect log /var/lib/kvorum/data --all`,
-		Args: suggest.Exact("DIRECTORY"),
+		Args: cmdutil.ExactArgs("DIRECTORY"),
 		RunE: cmdutil.Interruptible(c.run),
 	}
 	c.output.Add(cmd)
@@ -175,7 +174,7 @@ leases. Values are shown only by size. Compacted revisions that have not been ph
 yet are included. With -o json, each item is one line.`,
 		Example: `  kvorum inspect state /var/lib/kvorum/data
   kvorum inspect state /var/lib/kvorum/data --prefix config/ -o json`,
-		Args: suggest.Exact("DIRECTORY"),
+		Args: cmdutil.ExactArgs("DIRECTORY"),
 		RunE: cmdutil.Interruptible(c.run),
 	}
 	c.output.Add(cmd)

@@ -15,8 +15,6 @@ import (
 	"github.com/kvorum/kvorum/internal/api/raftadmin"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
-	"github.com/kvorum/kvorum/internal/cli/toolcmd/raftadminclient"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -81,11 +79,11 @@ docs/reference/raftadmin.md for details.`,
 
 func raftadminCommandsHelp() string {
 	var t terminal.Table
-	methods := raftadminclient.Methods()
-	for _, name := range raftadminclient.Names() {
+	methods := Methods()
+	for _, name := range Names() {
 		m := methods[name]
-		t.Add("  "+strings.TrimSpace(name+" "+raftadminclient.Usage(m)),
-			raftadminclient.Help[string(m.Name())])
+		t.Add("  "+strings.TrimSpace(name+" "+Usage(m)),
+			Help[string(m.Name())])
 	}
 	var b strings.Builder
 	t.Print(&b)
@@ -99,19 +97,19 @@ func raftadminArgs(cmd *cobra.Command, args []string) error {
 	return usage.Errorf("raftadmin requires TARGET and COMMAND, got %q; the commands are %s (see "+
 		"%s "+
 		"--help)", args,
-		strings.Join(raftadminclient.Names(), ", "), cmd.CommandPath())
+		strings.Join(Names(), ", "), cmd.CommandPath())
 }
 
 // raftadminMethod looks up a method by its snake_case or CamelCase name.
 func raftadminMethod(name string) (protoreflect.MethodDescriptor, error) {
-	methods := raftadminclient.Methods()
+	methods := Methods()
 	for snake, m := range methods {
 		if snake == name || string(m.Name()) == name {
 			return m, nil
 		}
 	}
 	return nil, usage.Errorf("unknown command %q%s (see kvorum raftadmin --help)", name,
-		suggest.DidYouMean(raftadminclient.SnakeCase(name), raftadminclient.Names(), "",
+		cmdutil.DidYouMean(SnakeCase(name), Names(), "",
 			len(name)/2))
 }
 
@@ -132,11 +130,11 @@ func (c *raftadminCommand) run(cmd *cobra.Command, args []string) error {
 			return err
 		}
 	}
-	req, err := raftadminclient.NewRequest(method, args[2:])
+	req, err := NewRequest(method, args[2:])
 	if err != nil {
 		return err
 	}
-	members, err := raftadminclient.Dial(args[0], c.connect.Config)
+	members, err := Dial(args[0], c.connect.Config)
 	if err != nil {
 		return err
 	}
@@ -147,7 +145,7 @@ func (c *raftadminCommand) run(cmd *cobra.Command, args []string) error {
 	if c.force {
 		ctx = metadata.AppendToOutgoingContext(ctx, raftadmin.ForceKey, "true")
 	}
-	call := raftadminclient.Call{
+	call := Call{
 		Members: members, Leader: c.leader, HealthService: c.healthService, Method: method,
 		Request: req, Progress: out,
 	}
@@ -174,7 +172,7 @@ func (c *raftadminCommand) txnBytes(cmd *cobra.Command, text string) (string, er
 }
 
 // raftadminOutput prints the final response to out, and requests and intermediate responses to log.
-// It receives the progress reports of a raftadminclient.Call.
+// It receives the progress reports of a Call.
 type raftadminOutput struct {
 	out, log io.Writer
 	json     bool
@@ -188,14 +186,14 @@ func (o *raftadminOutput) Waiting(what string) {
 // Invoking prints a request.
 func (o *raftadminOutput) Invoking(method protoreflect.Name, req proto.Message) {
 	if !o.json {
-		fmt.Fprintf(o.log, "Invoking %s(%s)\n", method, raftadminclient.Text(req.ProtoReflect()))
+		fmt.Fprintf(o.log, "Invoking %s(%s)\n", method, Text(req.ProtoReflect()))
 	}
 }
 
 // Began prints the token of an operation that has started.
 func (o *raftadminOutput) Began(future proto.Message) {
 	if !o.json {
-		fmt.Fprintf(o.log, "Response: %s\n", raftadminclient.Text(future.ProtoReflect()))
+		fmt.Fprintf(o.log, "Response: %s\n", Text(future.ProtoReflect()))
 	}
 }
 
@@ -203,9 +201,9 @@ func (o *raftadminOutput) Began(future proto.Message) {
 func (o *raftadminOutput) printResponse(resp proto.Message) error {
 	m := resp.ProtoReflect()
 	if o.json {
-		return terminal.PrintJSON(o.out, raftadminclient.JSON(m))
+		return terminal.PrintJSON(o.out, JSON(m))
 	}
-	text, rows := raftadminclient.Format(m)
+	text, rows := Format(m)
 	if rows != nil {
 		fmt.Fprintln(o.out, "Response:")
 		(&terminal.Table{Rows: rows}).Print(o.out)

@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/suggest"
 	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -47,7 +46,7 @@ docs/internals/simulator.md for details.
 		Example: `  kvorum sim --count 2000
   kvorum sim --seed 17 --count 1 -v
   kvorum sim --count 100 --mutant forgotten-vote`,
-		Args: suggest.Exact(),
+		Args: cmdutil.ExactArgs(),
 		RunE: c.run,
 	}
 	f := cmd.Flags()

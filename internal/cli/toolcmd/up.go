@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/devcluster"
@@ -59,7 +59,7 @@ with "raft" report the elections, votes, snapshots and membership changes.`,
 				c.witness = args[0]
 				return nil
 			}
-			return suggest.Commands(cmd, args)
+			return cmdutil.SuggestCommands(cmd, args)
 		},
 		RunE: c.run,
 	}
@@ -255,7 +255,7 @@ func newUpStatusCommand(dir *string) *cobra.Command {
 		Long: `Show which members of the local cluster in --dir are running, stopped or paused. For their Raft and
 database status, use "kvorum status".`,
 		Example: "  kvorum up status\n  kvorum up status --dir five -o json",
-		Args:    suggest.Exact(),
+		Args:    cmdutil.ExactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			res, err := devcluster.Send(*dir, devcluster.Request{Action: "status"})
 			if err != nil {
@@ -285,7 +285,7 @@ func newUpAddCommand(dir *string) *cobra.Command {
 		Long: `Start another member in the local cluster in --dir. It joins as a learner and is promoted once it
 has caught up. It remains a member when the cluster is restarted.`,
 		Example: "  kvorum up add\n  kvorum up add --dir five",
-		Args:    suggest.Exact(),
+		Args:    cmdutil.ExactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return runUpChange(cmd, *dir, output, user, devcluster.Request{Action: "add"})
 		},
@@ -304,7 +304,7 @@ func newUpRemoveCommand(dir *string) *cobra.Command {
 		Long: `Remove a member, given by name, number or role, from the local cluster in --dir. Its process exits.
 Its data directory is kept until you delete it.`,
 		Example: "  kvorum up remove node4",
-		Args:    suggest.Exact("NODE"),
+		Args:    cmdutil.ExactArgs("NODE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return runUpChange(cmd, *dir, output, user, devcluster.Request{
 				Action: "remove", Nodes: args,

@@ -3,7 +3,7 @@ package toolcmd
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/kvorum/kvorum/internal/cli/suggest"
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/ops/devcluster"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -50,7 +50,7 @@ func newUpHealCommand(dir *string) *cobra.Command {
 		Short:   "Restore the network links between members",
 		Long:    `Restore all links that "kvorum up partition" has cut or slowed.`,
 		Example: "  kvorum up heal",
-		Args:    suggest.Exact(),
+		Args:    cmdutil.ExactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return runUpRequest(cmd, *dir, output, devcluster.Request{Action: "heal"})
 		},

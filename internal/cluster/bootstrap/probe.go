@@ -15,8 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/dnscache"
-	"github.com/kvorum/kvorum/internal/util/netprobe"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // Limits on peer probes.
@@ -92,17 +91,17 @@ func (a PeerClient) Connect(ctx context.Context, urls ...string) (err error) {
 }
 
 // Prober returns a Prober that connects like this client.
-func (a PeerClient) Prober() netprobe.Prober {
+func (a PeerClient) Prober() netutil.Prober {
 	dial := func(ctx context.Context, address string) (net.Conn, error) {
-		return dnscache.Dial(ctx, &a.Dialer, "tcp", address)
+		return netutil.Dial(ctx, &a.Dialer, "tcp", address)
 	}
-	return netprobe.Prober{Dial: dial, TLS: a.TLS}
+	return netutil.Prober{Dial: dial, TLS: a.TLS}
 }
 
 // client returns an HTTP client for one address.
 func (a PeerClient) client(at Address) *http.Client {
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
-		return dnscache.Dial(ctx, &a.Dialer, network, address)
+		return netutil.Dial(ctx, &a.Dialer, network, address)
 	}
 	transport := &http.Transport{DisableKeepAlives: true, DialContext: dial}
 	if a.TLS != nil {

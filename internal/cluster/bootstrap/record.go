@@ -12,7 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 const (
@@ -95,8 +95,8 @@ func readRecord(fs vfs.FS, dir string) (*record, error) {
 
 // writeRecord writes r durably.
 func writeRecord(fs vfs.FS, dir string, r record) error {
-	if err := durable.MakeDir(fs, dir); err != nil {
+	if err := disk.MakeDir(fs, dir); err != nil {
 		return fmt.Errorf("failed to create data directory %s: %w", dir, err)
 	}
-	return durable.Replace(fs, fs.PathJoin(dir, RecordFile), bytes.NewReader(r.encode()))
+	return disk.Replace(fs, fs.PathJoin(dir, RecordFile), bytes.NewReader(r.encode()))
 }

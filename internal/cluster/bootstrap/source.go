@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // MaxAddresses limits the number of addresses probed in one round.
@@ -101,7 +101,7 @@ func parseList(text string, d Defaults) (Source, error) {
 			host, port, err := splitHostPort(part, d.Port)
 			if err != nil || host == "" {
 				return nil, fmt.Errorf("%q: expected http://host:port, host:port or host%s", part,
-					address.Hint(part))
+					netutil.AddressHint(part))
 			}
 			part = d.Scheme + "://" + net.JoinHostPort(host, port)
 		}
@@ -109,7 +109,7 @@ func parseList(text string, d Defaults) (Source, error) {
 		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Port() == "" ||
 			u.Hostname() == "" || u.Path != "" || u.RawQuery != "" || u.User != nil {
 			return nil, fmt.Errorf("%q: expected http://host:port, host:port or host%s", part,
-				address.Hint(part))
+				netutil.AddressHint(part))
 		}
 		out = append(out, Address{URL: part})
 	}

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // SRVCluster implements --discovery-srv.
@@ -104,7 +104,7 @@ func (c SRVCluster) lookUp(ctx context.Context, service string) ([]*net.SRV, err
 		dnsErr, _ := errors.AsType[*net.DNSError](err)
 		timedOut := dnsErr != nil && dnsErr.IsTimeout
 		if !isLookupFailure(err) || timedOut || attempt == srvAttempts ||
-			!retry.For(ctx, srvRetryDelay) {
+			!wait.For(ctx, srvRetryDelay) {
 			return records, err
 		}
 	}

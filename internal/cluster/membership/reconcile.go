@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -22,7 +22,7 @@ const maxRemovalBackoff = 5 * time.Second
 // dead voters. It runs on the leader until ctx is done.
 func (k Manager) Reconcile(ctx context.Context) {
 	dead := deadMemberTracker{after: k.RemoveDeadAfter, floor: k.RemoveDeadFloor}
-	backoff := retry.Backoff{Min: k.Tick, Max: maxRemovalBackoff}
+	backoff := wait.Backoff{Min: k.Tick, Max: maxRemovalBackoff}
 	round, promotionFailed := 0, false
 	for k.awaitWork(ctx) {
 		table := k.MemberTable()
@@ -74,7 +74,7 @@ func (k Manager) awaitWork(ctx context.Context) bool {
 			return false
 		}
 	}
-	return retry.For(ctx, k.Tick)
+	return wait.For(ctx, k.Tick)
 }
 
 // promotion returns the change that promotes an auto-promote learner that has caught up. If the

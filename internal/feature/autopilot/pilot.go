@@ -25,8 +25,8 @@ import (
 	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/budget"
-	"github.com/kvorum/kvorum/internal/util/chans"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -242,9 +242,9 @@ func (p *Pilot) Adopt(create bool) error {
 		return nil
 	}
 	path := p.cfg.FS.PathJoin(p.cfg.DataDir, datadir.AutopilotFile)
-	exists, err := durable.Exists(p.cfg.FS, path)
+	exists, err := disk.Exists(p.cfg.FS, path)
 	if err == nil && !exists && create {
-		exists, err = true, durable.Replace(p.cfg.FS, path, strings.NewReader(""))
+		exists, err = true, disk.Replace(p.cfg.FS, path, strings.NewReader(""))
 	}
 	if err != nil {
 		return fmt.Errorf("failed to record that the cluster has autopilot: %w", err)
@@ -255,7 +255,7 @@ func (p *Pilot) Adopt(create bool) error {
 
 // isReady reports whether the member serves clients.
 func (p *Pilot) isReady() bool {
-	return chans.IsClosed(p.member.Ready())
+	return wait.IsClosed(p.member.Ready())
 }
 
 // journalLogger logs the actions of all members that were taken since this member started.
@@ -292,7 +292,7 @@ func (p *Pilot) ownReport() Report {
 		QuotaBytes: p.member.Quota(), MachineBytes: budget.MachineMemory(os.DirFS("/")),
 		AutoQuota: p.enabled() && !p.cfg.FixedQuota,
 	}
-	if usage, err := durable.DiskUsage(p.cfg.FS, p.cfg.DataDir); err == nil {
+	if usage, err := disk.Usage(p.cfg.FS, p.cfg.DataDir); err == nil {
 		r.FreeBytes = int64(usage.AvailBytes)
 		r.DiskBytes = r.FreeBytes + p.store().PhysicalBytes()
 		if p.cfg.LogDir == "" {

@@ -17,7 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
 	"github.com/kvorum/kvorum/internal/raft/history"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -156,7 +156,7 @@ func (a *Archiver) write(ctx context.Context) {
 		return
 	}
 	fs := a.cfg.Scratch.FS
-	ctx = diskspace.WithMemberDir(ctx, fs, fs.PathDir(a.cfg.Scratch.Dir))
+	ctx = disk.WithMemberDir(ctx, fs, fs.PathDir(a.cfg.Scratch.Dir))
 	a.RecordAndTest(ctx, a.restoreTests())
 }
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -40,7 +40,7 @@ func (a *Archiver) Check(ctx context.Context) error {
 	waiting, cancel := context.WithTimeout(ctx, firstBackupWait)
 	defer cancel()
 	err := a.findBackup(ctx)
-	for err != nil && retry.For(waiting, firstBackupInterval) {
+	for err != nil && wait.For(waiting, firstBackupInterval) {
 		err = a.findBackup(ctx)
 	}
 	return err

@@ -10,7 +10,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // joinInterval is how often a member that is joining reads the member list.
@@ -55,7 +55,7 @@ func (d *disks) setJoined(disk string) {
 // without finding one, or if ctx is done.
 func (d *disks) awaitJoined(ctx context.Context) string {
 	isOwn := func(m store.Member) bool { return m.Disk == d.own }
-	for all := d.members(); !slices.ContainsFunc(all, isOwn) && retry.For(ctx, joinInterval); {
+	for all := d.members(); !slices.ContainsFunc(all, isOwn) && wait.For(ctx, joinInterval); {
 		all = d.members()
 		for _, m := range all {
 			if len(all) <= 2 && m.Disk != "" && !isOwn(m) {

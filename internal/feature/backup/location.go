@@ -13,9 +13,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/member/health"
-	"github.com/kvorum/kvorum/internal/util/durable"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/textutil"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -64,7 +64,7 @@ func readLocation(fs vfs.FS, home, disk string) location {
 }
 
 func readAnyLocation(fs vfs.FS, home string) (l location) {
-	f, err := durable.Rereading(fs).Open(fs.PathJoin(home, locationFile))
+	f, err := disk.Rereading(fs).Open(fs.PathJoin(home, locationFile))
 	if err != nil {
 		return l
 	}
@@ -148,7 +148,7 @@ func (a *Archiver) runLocationChecks(ctx context.Context, seen location) {
 	for ctx.Err() == nil {
 		found, err := archive.ReadOrigin(ctx, a.cfg.Archive.Store)
 		if err != nil { // the recorder reports it
-			retry.For(ctx, locationInterval)
+			wait.For(ctx, locationInterval)
 			continue
 		}
 		emptyChecks++
@@ -225,7 +225,7 @@ func (a *Archiver) saveLocation(l location) (saved bool) {
 	l.Disk = a.cfg.Disk
 	data, _ := json.Marshal(l) // strings and times
 	fs := a.cfg.Scratch.FS
-	err := durable.Replace(fs, fs.PathJoin(a.cfg.Home, locationFile), bytes.NewReader(data))
+	err := disk.Replace(fs, fs.PathJoin(a.cfg.Home, locationFile), bytes.NewReader(data))
 	if err != nil {
 		a.log.Warn("failed to record the archive in the data directory; retrying", "error", err)
 	}

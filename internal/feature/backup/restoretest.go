@@ -10,7 +10,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/scratch"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -45,7 +45,7 @@ func (a *Archiver) restoreTests() archive.RestoreTests {
 // awaitMemory waits until memory has not been short for retryAfterShortage. It returns false if ctx
 // is done first.
 func awaitMemory(ctx context.Context, isShort func() bool) bool {
-	for shortAt := time.Now(); retry.For(ctx, retryAfterShortage/10); {
+	for shortAt := time.Now(); wait.For(ctx, retryAfterShortage/10); {
 		if isShort() {
 			shortAt = time.Now()
 		} else if time.Since(shortAt) >= retryAfterShortage {

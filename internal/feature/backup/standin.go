@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -31,7 +31,7 @@ type Group struct {
 // voters that have one. Two writers would be safe, because each new run ends the previous one.
 func (g Group) runStandIn(ctx context.Context, write func(context.Context)) {
 	var covered group.Term // a term whose leader has an archive
-	for seen := g.Leadership(); retry.For(ctx, standInDelay); seen = g.Leadership() {
+	for seen := g.Leadership(); wait.For(ctx, standInDelay); seen = g.Leadership() {
 		if seen.Leader == 0 || seen.Leader == g.Self || seen.Term == covered || !g.lasts(seen) {
 			continue
 		}
@@ -49,7 +49,7 @@ func (g Group) standIn(ctx context.Context, seen core.Status, write func(context
 	var checks sync.WaitGroup
 	check := func(interval time.Duration, holds func() bool) {
 		checks.Go(func() {
-			for retry.For(ctx, interval) && holds() {
+			for wait.For(ctx, interval) && holds() {
 			}
 			resign()
 		})

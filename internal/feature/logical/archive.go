@@ -3,7 +3,7 @@ package logical
 import (
 	"context"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -57,7 +57,7 @@ func (r *runner) finishArchive(in *instance, e *Entry) {
 	own.Serving = false
 	ctx, cancel := context.WithTimeout(r.ctx, archiveTimeout)
 	defer cancel()
-	backoff := retry.Backoff{Min: pollInterval, Max: maxPollInterval}
+	backoff := wait.Backoff{Min: pollInterval, Max: maxPollInterval}
 	for r.entry.Load().Phase == deleted {
 		in.archiveApplied(ctx)
 		own.Archived = in.archivedIndex()

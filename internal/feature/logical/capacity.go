@@ -7,7 +7,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/member/space"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -34,7 +34,7 @@ func (h *hosted) capacity() (c *clusterspb.MachineCapacity, growthBytes int64) {
 	if left.Files != 0 {
 		c.Files = &left.FreeFiles
 	}
-	if disk, err := durable.DiskUsage(h.files.fs, h.cfg.Root.DataDir); err == nil {
+	if disk, err := disk.Usage(h.files.fs, h.cfg.Root.DataDir); err == nil {
 		c.DiskBytes = new(int64(disk.AvailBytes))
 	}
 	own := machineStatus{Capacity: c, ReservedQuota: h.reservedQuota()}

@@ -16,8 +16,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -188,7 +188,7 @@ func (c *catalog) follow() (version uint64, ahead []*Entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var reread []uint64
-	if chans.IsClosed(c.roster.root().Ready()) {
+	if wait.IsClosed(c.roster.root().Ready()) {
 		reread = c.rereadLocked()
 	}
 	catalog := c.roster.root().State().Catalog()

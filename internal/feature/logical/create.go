@@ -16,7 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -270,7 +270,7 @@ func (c *creation) reservePort(ctx context.Context, v *view, e *Entry) ([]*machi
 // activate waits until all members are ready, and admits clients. If the request ends first, the
 // janitor continues.
 func (c *creation) activate(ctx context.Context, e *Entry) (*clusterspb.LogicalCluster, error) {
-	backoff := retry.Backoff{Min: pollInterval, Max: maxPollInterval}
+	backoff := wait.Backoff{Min: pollInterval, Max: maxPollInterval}
 	if e.Founders != nil {
 		backoff.Max = 4 * pollInterval
 	}

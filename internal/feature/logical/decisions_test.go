@@ -16,7 +16,7 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/health"
-	"github.com/kvorum/kvorum/internal/testutil/readfault"
+	"github.com/kvorum/kvorum/internal/testutil/faultfs"
 )
 
 func TestPlacementSpreadsZonesMembersAndLeaders(t *testing.T) {
@@ -185,7 +185,7 @@ func TestFailureOfADatabaseIsConfined(t *testing.T) {
 
 // TestReadErrorKeepsTheMachinesCopy has a machine whose records are newer than the catalog's.
 func TestReadErrorKeepsTheMachinesCopy(t *testing.T) {
-	for fault := range readfault.Each() {
+	for fault := range faultfs.EachReadFault() {
 		disk := files{vfs.NewMem(), "clusters"}
 		old := Entry{ID: 7, Name: "a", Phase: active, Machines: []string{"m1"}, Version: 1}
 		recovered := old

@@ -10,8 +10,8 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/raft/quorum"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/textutil"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // A machine is emptied at an operator's request, which the catalog records, or because its pod is
@@ -173,7 +173,7 @@ func (m *Machine) Leave(ctx context.Context, gone func(machine string) bool) err
 			logged = moving
 			m.log.Info("moving logical clusters to other machines", "remaining", moving)
 		}
-		if !retry.For(ctx, maxPollInterval) {
+		if !wait.For(ctx, maxPollInterval) {
 			return errors.Join(fmt.Errorf("timed out moving %s",
 				textutil.Pluralize(moving, "logical cluster")), stuck, err)
 		}

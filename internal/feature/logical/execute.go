@@ -9,7 +9,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -163,7 +163,7 @@ func (in *instance) superseded(e *Entry) bool {
 func (r *runner) retire(reason string) {
 	r.stop()
 	r.superseded = reason
-	chans.Signal(r.wake)
+	wait.Signal(r.wake)
 }
 
 // errWitnessPending is returned by followWitness while its result is expected soon.

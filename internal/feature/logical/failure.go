@@ -8,10 +8,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
-	"github.com/kvorum/kvorum/internal/util/durable"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // An ordinary member exits if its database fails, and a supervisor starts it again. This file does
@@ -59,10 +58,10 @@ func (r *runner) outlastFullDisk(fatal context.Context, cfg *member.Config) cont
 			// The runner waits for the member, and must not miss an erasure that frees space.
 			e := r.entry.Load()
 			needed := e.live() || e.isKept() && time.Now().Before(e.KeepUntil)
-			if !retry.For(r.ctx, spaceInterval) || !needed {
+			if !wait.For(r.ctx, spaceInterval) || !needed {
 				abandon(err)
 			}
-			disk, unknown := durable.DiskUsage(r.files.fs, r.files.dir)
+			disk, unknown := disk.Usage(r.files.fs, r.files.dir)
 			if unknown != nil || disk.AvailBytes >= memberDiskBytes {
 				return
 			}
@@ -70,7 +69,7 @@ func (r *runner) outlastFullDisk(fatal context.Context, cfg *member.Config) cont
 	}
 	cfg.Store.Fatal = await
 	cfg.Logical.StoreFS = func(fs vfs.FS) vfs.FS {
-		return diskspace.Awaiting(fs, func(err error) bool {
+		return disk.AwaitingSpace(fs, func(err error) bool {
 			await(err)
 			return true
 		})

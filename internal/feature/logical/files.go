@@ -20,8 +20,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -116,7 +116,7 @@ func (f files) read(path string) (stored, error) {
 }
 
 func (f files) readFile(path string) ([]byte, error) {
-	file, err := durable.Rereading(f.fs).Open(path)
+	file, err := disk.Rereading(f.fs).Open(path)
 	if err != nil {
 		return nil, err
 	}
@@ -159,11 +159,11 @@ func (f files) save(s stored) error {
 
 func (f files) saveJSON(path string, content any) error {
 	if _, missing := f.fs.Stat(path); missing != nil { // only for the first save
-		if err := durable.MakeDir(f.fs, f.dir); err != nil {
+		if err := disk.MakeDir(f.fs, f.dir); err != nil {
 			return err
 		}
 	}
-	return durable.Replace(f.fs, path, strings.NewReader(encode(content)))
+	return disk.Replace(f.fs, path, strings.NewReader(encode(content)))
 }
 
 func (f files) clusterDir(e *Entry) string { return f.fs.PathJoin(f.dir, e.dirName()) }
@@ -212,9 +212,9 @@ func (f files) hasData() bool {
 
 // install durably moves imported data to the first data directory of a new cluster.
 func (f files) install(e *Entry, from string) error {
-	err := durable.MakeDir(f.fs, f.clusterDir(e))
+	err := disk.MakeDir(f.fs, f.clusterDir(e))
 	if err == nil {
-		err = durable.Rename(f.fs, from, f.dataDir(e, 1))
+		err = disk.Rename(f.fs, from, f.dataDir(e, 1))
 	}
 	if err != nil {
 		_ = f.remove(f.clusterDir(e)) // otherwise it is reported as unclaimed
@@ -261,7 +261,7 @@ func (f files) list(dir string) ([]string, error) {
 // newTemp returns an unused path that the next start deletes.
 func (f files) newTemp() (string, error) {
 	dir := f.fs.PathJoin(f.dir, tempDir)
-	return f.fs.PathJoin(dir, rand.Text()), durable.MakeDir(f.fs, dir)
+	return f.fs.PathJoin(dir, rand.Text()), disk.MakeDir(f.fs, dir)
 }
 
 func (f files) clearTemp() error {
@@ -275,7 +275,7 @@ func (f files) clearTemp() error {
 // remove deletes a directory, if it exists. A crash cannot leave a part of it at path, unless the
 // directory cannot be renamed.
 func (f files) remove(path string) error {
-	if exists, err := durable.Exists(f.fs, path); !exists {
+	if exists, err := disk.Exists(f.fs, path); !exists {
 		return err
 	}
 	temp, err := f.newTemp()
@@ -285,7 +285,7 @@ func (f files) remove(path string) error {
 	if errors.Is(err, syscall.EXDEV) { // overlayfs cannot rename a directory of a lower layer
 		err = datadir.RemoveInPlace(f.fs, path)
 	} else if err == nil {
-		err = errors.Join(durable.SyncDir(f.fs, f.fs.PathDir(path)), f.fs.RemoveAll(temp))
+		err = errors.Join(disk.SyncDir(f.fs, f.fs.PathDir(path)), f.fs.RemoveAll(temp))
 	}
 	if err != nil {
 		return fmt.Errorf("failed to delete %s: %w", path, err)

@@ -31,7 +31,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/testutil/divergetest"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -571,11 +571,11 @@ func TestFindingsOfASlowDisk(t *testing.T) {
 	t.Cleanup(writing.Wait)
 	writing.Go(func() {
 		defer c.Close()
-		for retry.For(t.Context(), 100*time.Millisecond) {
+		for wait.For(t.Context(), 100*time.Millisecond) {
 			_, _ = c.Put(t.Context(), &pb.PutRequest{Key: []byte("k")})
 		}
 	})
-	disk.onWrite.Store(new(func(string) { retry.For(t.Context(), 400*time.Millisecond) }))
+	disk.onWrite.Store(new(func(string) { wait.For(t.Context(), 400*time.Millisecond) }))
 	f.shows(func() { disk.onWrite.Store(nil) }, health.DiskSlow)
 	f.shows(disk.stall(t, ""), health.ReadFailed)
 }
@@ -587,7 +587,7 @@ type slowConn struct {
 }
 
 func (c slowConn) Write(p []byte) (int, error) {
-	retry.For(c.until, 220*time.Millisecond)
+	wait.For(c.until, 220*time.Millisecond)
 	return c.Conn.Write(p)
 }
 

@@ -27,7 +27,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Each test has its own loopback addresses, so fixed ports cannot collide.
@@ -196,7 +196,7 @@ func (f *fleet) must(err error) {
 // eventually repeats try until it succeeds.
 func (f *fleet) eventually(try func(context.Context) error) {
 	f.t.Helper()
-	backoff := retry.Backoff{Min: 10 * time.Millisecond, Max: 200 * time.Millisecond}
+	backoff := wait.Backoff{Min: 10 * time.Millisecond, Max: 200 * time.Millisecond}
 	for giveUp := time.Now().Add(patience); ; backoff.Wait(f.t.Context()) {
 		ctx, cancel := context.WithTimeout(f.t.Context(), patience/4)
 		err := try(ctx)

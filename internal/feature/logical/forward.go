@@ -23,8 +23,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/util/address"
-	"github.com/kvorum/kvorum/internal/util/dnscache"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/transport"
 )
@@ -116,7 +115,7 @@ func (f *forwarder) dialForward(
 	if err != nil {
 		return nil, err
 	}
-	if address.Secure(u) && f.cfg.Root.PeerTLS == nil {
+	if netutil.Secure(u) && f.cfg.Root.PeerTLS == nil {
 		return nil, errors.New("peer TLS is not configured")
 	}
 	text := encode(header)
@@ -131,7 +130,7 @@ func (f *forwarder) dialForward(
 	}
 	keepOpen := context.AfterFunc(ctx, func() { _ = raw.Close() })
 	conn := raw
-	if address.Secure(u) {
+	if netutil.Secure(u) {
 		config := f.cfg.Root.PeerTLS().Clone()
 		config.ServerName = u.Hostname()
 		conn = tls.Client(raw, config)
@@ -152,7 +151,7 @@ func (f *forwarder) dialForward(
 
 // dialMarked connects to the part of a peer port that serves logical clusters.
 func dialMarked(ctx context.Context, dialer net.Dialer, address string) (net.Conn, error) {
-	conn, err := dnscache.Dial(ctx, &dialer, "tcp", address)
+	conn, err := netutil.Dial(ctx, &dialer, "tcp", address)
 	if err != nil {
 		return nil, err
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -67,7 +67,7 @@ func (g *gate) awaitCatalog(e *Entry) {
 	}
 }
 
-func (g *gate) isReady() bool { return chans.IsClosed(g.ready) }
+func (g *gate) isReady() bool { return wait.IsClosed(g.ready) }
 
 // dismissals returns the versions of the entries whose clients a machine must not serve, by ID.
 func (v *view) dismissals(machine string, sole bool) map[uint64]uint64 {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/textutil"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // This file applies the decisions of removal.go to all clusters, and words their results.
@@ -40,7 +40,7 @@ func (g *RemovalGuard) CheckRemoval(ctx context.Context, machine string, running
 			return e.isHeldBy(machine) && e.isCopying() &&
 				(time.Since(e.CopyingSince).Abs() < keptStartTime || !hasLeader(e, o.machines))
 		})
-		if !starting || time.Since(began) > keptStartTime || !retry.For(ctx, maxPollInterval) {
+		if !starting || time.Since(began) > keptStartTime || !wait.For(ctx, maxPollInterval) {
 			return o.checkRemoval(dependents, machine, running)
 		}
 	}

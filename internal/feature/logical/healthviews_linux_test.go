@@ -25,7 +25,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // status does what "kvorum status" does, through the first running machine.
@@ -274,7 +274,7 @@ func TestHealthUnderLoad(t *testing.T) {
 		})
 	}
 	checks := 0
-	for ; retry.For(ctx, time.Second); checks++ {
+	for ; wait.For(ctx, time.Second); checks++ {
 		all, err := f.views(t.Context(), true)
 		f.must(err)
 		for view, text := range all {

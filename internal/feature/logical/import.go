@@ -19,8 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -37,7 +36,7 @@ func (c *creation) importData(ctx context.Context) error {
 	}
 	fs := c.files.fs
 	defer func() { _ = fs.RemoveAll(temp) }() // otherwise the next start deletes it
-	if err := durable.MakeDir(fs, temp); err != nil {
+	if err := disk.MakeDir(fs, temp); err != nil {
 		return err
 	}
 	cfg := c.resources.memberConfig(c.draft, fs.PathJoin(temp, "data"))
@@ -187,7 +186,7 @@ func (c *creation) importSnapshot(ctx context.Context, cfg member.Config, path s
 	}
 	// The upload and the imported database exist at the same time.
 	sizeBytes := 2 * min(req.SnapshotBytes, math.MaxInt64/4)
-	if err := diskspace.Check(cfg.FS, c.files.dir, sizeBytes, 0); err != nil {
+	if err := disk.CheckSpace(cfg.FS, c.files.dir, sizeBytes, 0); err != nil {
 		return rejected("machine %s cannot import the snapshot: %v: use another endpoint, or "+
 			"free up disk space", c.name, err)
 	}
@@ -251,7 +250,7 @@ func (c *creation) receive(fs vfs.FS, path string) (err error) {
 	if err != nil {
 		return err
 	}
-	file = diskspace.NewJob(fs, c.files.dir).File(file)
+	file = disk.NewJob(fs, c.files.dir).File(file)
 	defer func() { err = errors.Join(err, file.Close()) }()
 	for left := c.req.SnapshotBytes; left > 0; {
 		part, err := c.stream.Recv()

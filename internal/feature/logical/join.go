@@ -14,7 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -136,7 +136,7 @@ func (h *hosted) serveJoin(request joinRequest) any {
 	if err != nil {
 		return joinResponse{Refusal: err.Error()}
 	}
-	chans.Signal(r.wake)
+	wait.Signal(r.wake)
 	return joinResponse{Join: join}
 }
 

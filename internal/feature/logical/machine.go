@@ -12,8 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/member"
-	"github.com/kvorum/kvorum/internal/util/chans"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -115,7 +114,7 @@ func (m *Machine) Start(peers []net.Listener) {
 	}
 	for _, u := range urls {
 		m.tasks.spawn(func() {
-			for ok := true; ok && !m.gate.isReady(); ok = retry.For(m.ctx, catalogInterval) {
+			for ok := true; ok && !m.gate.isReady(); ok = wait.For(m.ctx, catalogInterval) {
 				m.gate.consult(u, m.forwarder.queryCatalog)
 			}
 		})
@@ -147,7 +146,7 @@ func (m *Machine) Attach(root *member.Server) {
 }
 
 // CatalogChanged is the root's store.Options.CatalogChanged.
-func (m *Machine) CatalogChanged() { chans.Signal(m.wake) }
+func (m *Machine) CatalogChanged() { wait.Signal(m.wake) }
 
 // runCatalog follows the catalog. Without logical clusters, it never wakes up.
 func (m *Machine) runCatalog() {

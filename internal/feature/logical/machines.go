@@ -11,8 +11,8 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -103,7 +103,7 @@ func (r *renamer) load(dataDir string) error {
 		return nil // the root's member reports an unreadable identity
 	}
 	r.formerName = id.Name
-	return durable.Replace(fs, path, strings.NewReader(id.Name))
+	return disk.Replace(fs, path, strings.NewReader(id.Name))
 }
 
 // follow replaces the machine's former name in the entries, once the root has the new one.

@@ -6,13 +6,13 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // testPort checks that a client port can be opened. It retries briefly, because a machine with the
 // same address tests the port at the same time.
 func (m *env) testPort(number int) error {
-	backoff := retry.Backoff{Min: 2 * time.Millisecond, Max: time.Second, Jitter: true}
+	backoff := wait.Backoff{Min: 2 * time.Millisecond, Max: time.Second, Jitter: true}
 	for try := 1; ; try++ {
 		port, err := m.cfg.Listen(number, closeConnections)
 		if err == nil {

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/member/health"
-	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/textutil"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // readinessTimeout keeps a machine that hangs from failing the probes of the others.
@@ -41,7 +41,7 @@ func (r *Readiness) HasTenants() bool { return !r.runners.isEmpty() }
 // CheckReady returns an error while the machine should not be reported as ready; see
 // health.Store.DelaysReadiness. It covers either the deleted clusters or the active ones.
 func (r *Readiness) CheckReady(ctx context.Context, deleted bool) error {
-	if !chans.IsClosed(r.ready) {
+	if !wait.IsClosed(r.ready) {
 		return errors.New("waiting for the catalog of logical clusters")
 	}
 	c, covers := &r.active, (*Entry).Active

@@ -14,8 +14,8 @@ import (
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/audit"
 	"github.com/kvorum/kvorum/internal/member/space"
-	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -141,7 +141,7 @@ func atPort(urls []string, port int) (out []string) {
 	seen := make(map[string]bool)
 	for _, text := range urls {
 		u, err := url.Parse(text)
-		if err != nil || address.IsSocket(u) {
+		if err != nil || netutil.IsSocket(u) {
 			continue
 		}
 		u.Host = net.JoinHostPort(u.Hostname(), strconv.Itoa(port))

@@ -15,7 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -153,7 +153,7 @@ func (e *Entry) Reserved() *Entry {
 // Reserve saves the Reserved entry on a stopped machine, which later adds it to the catalog.
 func (e *Entry) Reserve(fs vfs.FS, clustersDir string) error {
 	f := files{fs, clustersDir}
-	if exists, err := durable.Exists(fs, f.clusterDir(e)+".json"); exists || err != nil {
+	if exists, err := disk.Exists(fs, f.clusterDir(e)+".json"); exists || err != nil {
 		return err
 	}
 	return f.save(stored{Entry: e.Reserved()})

@@ -13,9 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/member/space"
-	"github.com/kvorum/kvorum/internal/util/chans"
-	"github.com/kvorum/kvorum/internal/util/retry"
-	"github.com/kvorum/kvorum/internal/util/ticker"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -99,9 +97,9 @@ func (r *runner) run() {
 	defer r.releasePort()
 	defer r.stop()
 	defer r.scrubber.stop()
-	idle := ticker.New(idleInterval)
+	idle := wait.NewTicker(idleInterval)
 	defer idle.Stop()
-	backoff := retry.Backoff{Min: busyInterval, Max: idleInterval}
+	backoff := wait.Backoff{Min: busyInterval, Max: idleInterval}
 	for r.ctx.Err() == nil {
 		s := r.entry.Load()
 		r.releasePort()
@@ -190,14 +188,14 @@ func (r *runner) releasePort() {
 // reap handles a member that has stopped on its own.
 func (r *runner) reap() error {
 	in := r.current.Load()
-	if in == nil || !chans.IsClosed(in.node.Done()) && in.stalled.Err() == nil {
+	if in == nil || !wait.IsClosed(in.node.Done()) && in.stalled.Err() == nil {
 		return nil
 	}
 	r.stop()
 	if in.fatal.Err() != nil {
 		return nil // stop has recorded the failure
 	}
-	r.resumed = r.resumed && !chans.IsClosed(in.Ready())
+	r.resumed = r.resumed && !wait.IsClosed(in.Ready())
 	return r.handle(in.node.Err(), true)
 }
 

@@ -3,7 +3,7 @@ package logical
 import (
 	"sync"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // runnerSet has a runner for each entry on which the machine has to act. Its methods are safe for
@@ -25,8 +25,8 @@ func (set *runnerSet) notify(s stored) {
 		if !s.ownsPort() { // another cluster may need it before the current step has ended
 			set.tasks.spawn(r.releasePort)
 		}
-		chans.Signal(r.wake)
-		chans.Signal(r.changed)
+		wait.Signal(r.wake)
+		wait.Signal(r.changed)
 		return
 	}
 	if s.Phase == purged && !s.erase {

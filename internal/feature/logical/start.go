@@ -11,8 +11,8 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/startup"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/chans"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -70,7 +70,7 @@ func (r *runner) start(e *Entry) error {
 	case lifecycle.Retire:
 		r.failure, r.superseded = lifecycle.Failure{}, ""
 		if err = plan.Discard(old); err == nil {
-			chans.Signal(r.wake) // the entry may list this machine
+			wait.Signal(r.wake) // the entry may list this machine
 		}
 		return err
 	case lifecycle.Replace:
@@ -167,7 +167,7 @@ func (o oldFiles) Erase() error {
 }
 
 func (o oldFiles) SetAside() error {
-	if exists, err := durable.Exists(o.files.fs, o.path); o.failed || !exists {
+	if exists, err := disk.Exists(o.files.fs, o.path); o.failed || !exists {
 		return err
 	}
 	former, err := SetAside(o.files.fs, o.path)

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // observation is the input of the decisions that concern several machines. Its methods do no I/O,
@@ -91,7 +91,7 @@ func (r *roster) survey(ctx context.Context, q statusQuery, names []string) []*m
 func (r *roster) await(
 	ctx context.Context, e *Entry, timeout time.Duration, holds func(*Entry, []*machineStatus) bool,
 ) (machines []*machineStatus, ok bool) {
-	backoff := retry.Backoff{Min: pollInterval, Max: 4 * pollInterval}
+	backoff := wait.Backoff{Min: pollInterval, Max: 4 * pollInterval}
 	for giveUp := time.Now().Add(timeout); ; {
 		machines = r.survey(ctx, statusQuery{Cluster: e.ID}, nil)
 		ok = holds(e, machines)

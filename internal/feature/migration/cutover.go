@@ -13,7 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
@@ -67,7 +67,7 @@ func (f etcdFiles) makeEmpty() error {
 			return err
 		}
 	}
-	return durable.MakeDir(f.fs, f.snap)
+	return disk.MakeDir(f.fs, f.snap)
 }
 
 // removeLogs deletes the Raft log and the staged one from a directory that follows etcd.
@@ -106,7 +106,7 @@ func (c *Cutover) Commit(s *store.Store, wal *etcddir.Writer, rules Rules) error
 	steps.Go(func() { closeErr = wal.Close() })
 	base := raftlog.Snapshot{Index: pos.Index, Term: pos.Term}
 	if err = fillLog(c.log, base, tail, hard); err == nil {
-		err = durable.Rename(p.FS, c.dir.LogPath()+stagedLogSuffix, c.dir.LogPath())
+		err = disk.Rename(p.FS, c.dir.LogPath()+stagedLogSuffix, c.dir.LogPath())
 	}
 	steps.Wait()
 	if err := errors.Join(err, flushErr, closeErr); err != nil {
@@ -126,7 +126,7 @@ func (f etcdFiles) blockDatabase(dataDir string) error {
 		return err
 	}
 	defer lock.Close()
-	if err := durable.Rename(f.fs, f.database(), f.retained().database()); err != nil {
+	if err := disk.Rename(f.fs, f.database(), f.retained().database()); err != nil {
 		return err
 	}
 	return datadir.BlockDatabase(f.fs, dataDir)

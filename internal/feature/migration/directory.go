@@ -12,8 +12,8 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -86,7 +86,7 @@ func (p Target) logOptions(dir *datadir.Dir, id datadir.Identity) raftlog.Option
 // committed by one write of the identity. An interrupted migration starts over. The member cannot
 // communicate with etcd afterward; see PrepareFollower for a rolling migration.
 func (p Target) Prepare() error {
-	hasMember, err := durable.Exists(p.FS, datadir.SnapDir(p.FS, p.DataDir))
+	hasMember, err := disk.Exists(p.FS, datadir.SnapDir(p.FS, p.DataDir))
 	if err != nil && !diskerr.IsAbsent(err) {
 		return fmt.Errorf("data directory %s: %w", p.DataDir, err)
 	}

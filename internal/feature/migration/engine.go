@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvorum/kvorum/internal/raft/engine"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -368,7 +368,7 @@ func (e *Engine) Done() <-chan struct{} { return e.done }
 
 // Err implements engine.Engine.
 func (e *Engine) Err() error {
-	if chans.IsClosed(e.done) {
+	if wait.IsClosed(e.done) {
 		return e.err
 	}
 	return nil

@@ -15,7 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/engine"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -283,7 +283,7 @@ func (m *Follower) Done() <-chan struct{} { return m.done }
 // It is nil while the member is running and after Close. After a failure, etcd can be started on
 // the directory, unless the cutover has taken effect.
 func (m *Follower) Err() error {
-	if chans.IsClosed(m.done) {
+	if wait.IsClosed(m.done) {
 		return m.err
 	}
 	return nil

@@ -17,7 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/laxproto"
+	"github.com/kvorum/kvorum/internal/util/wire"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -219,7 +219,7 @@ func TestNamesThatAreNotUTF8(t *testing.T) {
 		{AuthRoleAdd: &pb.AuthRoleAddRequest{Name: name}},
 		{AuthUserGrantRole: &pb.AuthUserGrantRoleRequest{User: name, Role: name}},
 	} {
-		data, err := laxproto.Marshal(req)
+		data, err := wire.MarshalLax(req)
 		mustDo(t, err)
 		m.submitRaw(data)
 	}

@@ -39,7 +39,7 @@ func newApplier(t *testing.T, fs vfs.FS, version string) *applier {
 var twoURLs = []string{"http://127.0.0.1:1", "http://127.0.0.1:2"}
 
 // TestApplierMatchesEtcd applies the WAL of a real etcd member to an earlier copy of its database,
-// and compares the result with its final database. See ../etcddir/testdata/README.md.
+// and compares the result with its final database. See etcddir/testdata/README.md.
 func TestApplierMatchesEtcd(t *testing.T) {
 	for _, version := range []string{"3.5.21", "3.6.5", "3.7.3"} {
 		var summaries []string

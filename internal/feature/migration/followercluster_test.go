@@ -189,9 +189,9 @@ func (m *testMember) start() {
 		m.configure(&cfg)
 	}
 	var err error
-	m.Member, err = OpenFollower(cfg)
+	m.Follower, err = OpenFollower(cfg)
 	mustDo(m.t, err)
-	m.serving.Store(m.Member)
+	m.serving.Store(m.Follower)
 	m.t.Cleanup(m.stop)
 	if m.stable && m.id == 1 {
 		mustDo(m.t, m.post(m.ctx, func(c *followerCore) { c.election.quietUntil = 0 }))

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -22,7 +22,7 @@ func (m *Follower) prepare() {
 			return
 		}
 		m.cfg.Target.Logger.Error("failed to prepare the cutover from etcd; retrying", "error", err)
-		if !retry.For(m.ctx, prepareRetryTimeouts*m.electionTimeout()) {
+		if !wait.For(m.ctx, prepareRetryTimeouts*m.electionTimeout()) {
 			return
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -66,7 +66,7 @@ func (q *requestQueue) add(push func() (fits bool)) error {
 	if !push() {
 		return replica.ErrOverloaded
 	}
-	chans.Signal(q.wake)
+	wait.Signal(q.wake)
 	return nil
 }
 

@@ -6,7 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -23,7 +23,7 @@ func (m *Follower) Replayed() <-chan struct{} { return m.restart.replayed }
 
 // endReplay closes the channel of Replayed. Only the goroutine of run may call it.
 func (m *Follower) endReplay() {
-	if !chans.IsClosed(m.restart.replayed) {
+	if !wait.IsClosed(m.restart.replayed) {
 		close(m.restart.replayed)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/feature/migration/etcddir"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -207,7 +207,7 @@ func (m *Follower) publish(s core.Status) {
 }
 
 func (m *Follower) isReady() bool {
-	return chans.IsClosed(m.ready)
+	return wait.IsClosed(m.ready)
 }
 
 // runApplier executes jobs until the member stops.

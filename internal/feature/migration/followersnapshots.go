@@ -17,7 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -68,7 +68,7 @@ func (m *Follower) noteApplied(entries []*raftpb.Entry) {
 	}
 	m.noteMaintenance(entries)
 	if m.checkpoints.walBytes.Add(size) >= m.checkpointBytes() || m.checkpoints.neededForQuota() {
-		chans.Signal(m.checkpoints.due)
+		wait.Signal(m.checkpoints.due)
 	}
 }
 

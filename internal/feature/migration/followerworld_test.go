@@ -50,18 +50,18 @@ func (q *eventQueue) Pop() any {
 	return e
 }
 
-// disk is a member's log and hard state. Copies share entries, which are never overwritten.
-type disk struct {
+// simDisk is a member's log and hard state. Copies share entries, which are never overwritten.
+type simDisk struct {
 	hard    *raftpb.HardState
 	base    group.Position
 	entries []*raftpb.Entry
 }
 
-func (d *disk) FirstIndex() (uint64, error) { return uint64(d.base.Index) + 1, nil }
-func (d *disk) LastIndex() (uint64, error)  { return d.last(), nil }
-func (d *disk) last() uint64                { return uint64(d.base.Index) + uint64(len(d.entries)) }
+func (d *simDisk) FirstIndex() (uint64, error) { return uint64(d.base.Index) + 1, nil }
+func (d *simDisk) LastIndex() (uint64, error)  { return d.last(), nil }
+func (d *simDisk) last() uint64                { return uint64(d.base.Index) + uint64(len(d.entries)) }
 
-func (d *disk) Term(i uint64) (uint64, error) {
+func (d *simDisk) Term(i uint64) (uint64, error) {
 	switch base := uint64(d.base.Index); {
 	case i < base:
 		return 0, raft.ErrCompacted
@@ -74,7 +74,7 @@ func (d *disk) Term(i uint64) (uint64, error) {
 	}
 }
 
-func (d *disk) Entries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
+func (d *simDisk) Entries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
 	first := uint64(d.base.Index) + 1
 	if lo < first {
 		return nil, raft.ErrCompacted
@@ -95,7 +95,7 @@ type node struct {
 	// proxied is set if the test of Kvorum's protocol does not reach the member.
 	proxied bool
 	// live includes unsynced writes, and durable does not.
-	live, durable disk
+	live, durable simDisk
 	applied       group.Index
 
 	core   *followerCore // if kind is Kvorum
@@ -148,7 +148,7 @@ func newWorld(t *testing.T, seed uint64, voters, learners int) *world {
 	}
 	w.positions = []group.Position{{}, first}
 	for _, id := range first.Config.Members() {
-		n := &node{id: id, applied: 1, live: disk{hard: new(raftpb.HardState), base: first}}
+		n := &node{id: id, applied: 1, live: simDisk{hard: new(raftpb.HardState), base: first}}
 		n.durable, w.nodes = n.live, append(w.nodes, n)
 		w.start(n, Etcd)
 	}
@@ -242,7 +242,7 @@ func (w *world) count(kind PeerKind) (count int) {
 
 // plainStorage implements raft.Storage for a plain node.
 type plainStorage struct {
-	*disk
+	*simDisk
 	w *world
 	n *node
 }

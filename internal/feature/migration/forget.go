@@ -10,8 +10,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/feature/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -49,7 +49,7 @@ func Forget(fs vfs.FS, path string, force bool) (sizeBytes int64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	deleting, err := durable.Exists(fs, fs.PathJoin(files.snap, deletingFile))
+	deleting, err := disk.Exists(fs, fs.PathJoin(files.snap, deletingFile))
 	switch {
 	case err != nil:
 		return 0, err
@@ -119,7 +119,7 @@ func (f etcdFiles) delete(l listing) (sizeBytes int64, err error) {
 			return 0, err
 		}
 		defer lock.Close()
-		if err := durable.Rename(f.fs, f.database(), marker); err != nil {
+		if err := disk.Rename(f.fs, f.database(), marker); err != nil {
 			return 0, err
 		}
 	}
@@ -135,7 +135,7 @@ func (f etcdFiles) delete(l listing) (sizeBytes int64, err error) {
 		}
 		size := info.Size()
 		if err = f.fs.Remove(path); err == nil {
-			err = durable.SyncDir(f.fs, f.fs.PathDir(path))
+			err = disk.SyncDir(f.fs, f.fs.PathDir(path))
 		}
 		if err != nil {
 			return sizeBytes, fmt.Errorf("failed to delete etcd's files: %w", err)

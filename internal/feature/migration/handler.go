@@ -17,7 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/migration/etcdpeer"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/util/origin"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -79,7 +79,7 @@ func (m *Migrator) serveAsEtcdLeader(w http.ResponseWriter, r *http.Request) boo
 	case strings.HasPrefix(path, etcdPromotePath):
 		serve = m.servePromotion
 	}
-	if serve == nil || r.Method != http.MethodPost || origin.FromBrowser(r) ||
+	if serve == nil || r.Method != http.MethodPost || netutil.FromBrowser(r) ||
 		m.member.Leadership().Role != replica.Leader {
 		return false
 	}

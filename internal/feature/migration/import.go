@@ -12,7 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -32,7 +32,7 @@ func ConversionDiskBytes(databaseBytes, segmentBytes int64) int64 {
 
 // checkDiskSpace returns an error if the disk cannot hold the imported data.
 func (p Target) checkDiskSpace(at string, snapshotBytes int64) error {
-	usage, err := durable.DiskUsage(p.FS, at)
+	usage, err := disk.Usage(p.FS, at)
 	if err != nil {
 		return nil // the file system cannot report its free space
 	}

@@ -8,14 +8,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 func TestJoinLeavesAnotherMembersLogDirUnchanged(t *testing.T) {
 	fs, guard := vfs.NewMem(), "wal/"+datadir.GuardWAL
 	err := errors.Join(fs.MkdirAll("wal/log", 0o700),
-		durable.Replace(fs, "wal/log/other", strings.NewReader("data")),
-		durable.Replace(fs, guard, strings.NewReader("guard")))
+		disk.Replace(fs, "wal/log/other", strings.NewReader("data")),
+		disk.Replace(fs, guard, strings.NewReader("guard")))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,8 +20,8 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/testutil/readfault"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/testutil/faultfs"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
@@ -36,12 +36,12 @@ func must(t *testing.T, errs ...error) {
 
 func putFile(t *testing.T, fs vfs.FS, name string, content []byte) {
 	t.Helper()
-	must(t, durable.MakeDir(fs, path.Dir(name)),
-		durable.Replace(fs, name, bytes.NewReader(content)))
+	must(t, disk.MakeDir(fs, path.Dir(name)),
+		disk.Replace(fs, name, bytes.NewReader(content)))
 }
 
 // migratedByRelease returns a disk with a directory d. Release 8451e20 migrated it from
-// ../etcddir/testdata/3.7.3, became the leader, and was stopped.
+// etcddir/testdata/3.7.3, became the leader, and was stopped.
 func migratedByRelease(t *testing.T) *vfs.MemFS {
 	t.Helper()
 	packed, err := os.ReadFile("testdata/migrated-by-8451e20.tar.gz")
@@ -208,7 +208,7 @@ func TestForgetCrash(t *testing.T) {
 // TestChangedEtcdFiles checks that a change to etcd's files prevents startup only if Kvorum has
 // writes of its own, and that changed files are deleted only with force.
 func TestChangedEtcdFiles(t *testing.T) {
-	late, err := os.ReadFile("../etcddir/testdata/3.7.3/late.db")
+	late, err := os.ReadFile("etcddir/testdata/3.7.3/late.db")
 	must(t, err)
 	fs := smallMigrated(t)
 	must(t, startOn(fs), rollBack(fs), startOn(fs))
@@ -263,7 +263,7 @@ func TestReadErrorMigratesNothingTwice(t *testing.T) {
 			must(t, fs.Rename(path.Join(from, name), path.Join(to, name)))
 		}
 	}
-	for fault := range readfault.Each() {
+	for fault := range faultfs.EachReadFault() {
 		if startOn(fault.On(fs)) == nil {
 			t.Fatalf("%v: the conflict was not reported", fault.Err())
 		}

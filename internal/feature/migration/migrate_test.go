@@ -84,7 +84,7 @@ func summarize(t *testing.T, s *store.Store) map[string]string {
 
 // TestReplayMatchesEtcd replays the WAL of a real etcd member on an earlier copy of its database,
 // and compares the result with its final database. etcd rejected some of the requests at apply
-// time. See ../etcddir/testdata/README.md.
+// time. See etcddir/testdata/README.md.
 func TestReplayMatchesEtcd(t *testing.T) {
 	for _, version := range []string{"3.5.21", "3.6.5", "3.7.3"} {
 		t.Run(version, func(t *testing.T) {

@@ -18,8 +18,8 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/feature/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/feature/migration/etcdpeer"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
 // ErrBlocked is returned, wrapped, if a check fails when a member starts.
@@ -44,16 +44,16 @@ type Preflight struct {
 }
 
 // CheckJoin checks a member without data. others are the other members of the cluster.
-func (s Preflight) CheckJoin(ctx context.Context, others []etcdpeer.CheckedMember) error {
+func (s Preflight) CheckJoin(ctx context.Context, others []etcdpeer.Member) error {
 	return s.enforce(s.query(ctx, others))
 }
 
 // CheckDirectory checks a member that replaces etcd. It implements Target.Preflight.
 func (s Preflight) CheckDirectory(from *etcddir.Directory) error {
-	var others []etcdpeer.CheckedMember
+	var others []etcdpeer.Member
 	for _, m := range from.Members {
 		if m.ID != from.Log.Member {
-			others = append(others, etcdpeer.CheckedMember{
+			others = append(others, etcdpeer.Member{
 				ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs,
 				IsLearner: m.IsLearner,
 			})
@@ -109,7 +109,7 @@ func (s Preflight) enforce(facts Facts) error {
 // disk returns the free space for the data directory, which may not exist yet.
 func (s Preflight) disk(databaseBytes int64) Fact[Disk] {
 	for dir := s.DataDir; ; dir = s.FS.PathDir(dir) {
-		usage, err := durable.DiskUsage(s.FS, dir)
+		usage, err := disk.Usage(s.FS, dir)
 		if _, missing := s.FS.Stat(dir); !diskerr.IsAbsent(missing) || dir == s.FS.PathDir(dir) {
 			return Fact[Disk]{Disk{databaseBytes, int64(usage.AvailBytes)}, err}
 		}
@@ -117,7 +117,7 @@ func (s Preflight) disk(databaseBytes int64) Fact[Disk] {
 }
 
 // query returns the facts that the other members report.
-func (s Preflight) query(ctx context.Context, others []etcdpeer.CheckedMember) Facts {
+func (s Preflight) query(ctx context.Context, others []etcdpeer.Member) Facts {
 	client := etcdpeer.NewClient(s.PeerTLS, s.PeerDialer)
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
@@ -166,7 +166,7 @@ type report struct {
 	databaseBytes int64
 }
 
-func (r *report) query(ctx context.Context, client *etcdpeer.Client, m etcdpeer.CheckedMember) {
+func (r *report) query(ctx context.Context, client *etcdpeer.Client, m etcdpeer.Member) {
 	r.CheckedMember = CheckedMember{
 		Name: cmp.Or(m.Name, fmt.Sprintf("%x", m.ID)), Learner: m.IsLearner,
 		Runs: memberspb.RunsUnknown,

@@ -12,7 +12,7 @@ import (
 // TestUnreadableWALIsNotASingleMember uses a directory in which only the WAL has a second member.
 func TestUnreadableWALIsNotASingleMember(t *testing.T) {
 	path := t.TempDir()
-	must(t, os.CopyFS(path, os.DirFS("../etcddir/testdata/3.7.3")))
+	must(t, os.CopyFS(path, os.DirFS("etcddir/testdata/3.7.3")))
 	from, err := etcddir.Open(vfs.Default, path, "")
 	must(t, err)
 	defer from.Close()

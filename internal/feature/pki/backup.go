@@ -6,7 +6,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // ErrTooLarge is returned, wrapped, by Member.Replicate if the lists exceed its limit.
@@ -16,7 +16,7 @@ var ErrTooLarge = errors.New("the revocation lists are too large for the continu
 // member depends on that copy, but each adopts it. A new leader therefore drops none of its lists.
 func (x *Exchange) runBackup(ctx context.Context) {
 	var adopted [][]byte
-	for retry.For(ctx, pollInterval) {
+	for wait.For(ctx, pollInterval) {
 		member := x.attached()
 		if member == nil {
 			continue

@@ -17,8 +17,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Path is the route on the peer port.
@@ -163,7 +163,7 @@ func (x *Exchange) Close() {
 }
 
 func (x *Exchange) run(ctx context.Context) {
-	for retry.For(ctx, pollInterval) {
+	for wait.For(ctx, pollInterval) {
 		x.poll(ctx)
 	}
 	x.poll(ctx) // saves the latest lists

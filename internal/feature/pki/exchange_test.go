@@ -23,8 +23,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // machine is an Exchange with its own list file, data directory and peer port.
@@ -112,7 +112,7 @@ func await(t *testing.T, what string, holds func() bool) {
 		if time.Now().After(deadline) {
 			t.Fatal("timed out until", what)
 		}
-		retry.For(t.Context(), 10*time.Millisecond)
+		wait.For(t.Context(), 10*time.Millisecond)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // state is the content of Config.File. The lists are verified again when they are loaded.
@@ -105,10 +105,10 @@ func (f *stateFile) write(s state) error {
 	if _, err := f.fs.Stat(f.fs.PathDir(dir)); err != nil {
 		return err
 	}
-	if err := durable.MakeDir(f.fs, dir); err != nil {
+	if err := disk.MakeDir(f.fs, dir); err != nil {
 		return err
 	}
-	return durable.Replace(f.fs, f.path, bytes.NewReader(data))
+	return disk.Replace(f.fs, f.path, bytes.NewReader(data))
 }
 
 func (f *stateFile) warn(message string, err error) {

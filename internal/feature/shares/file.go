@@ -7,8 +7,8 @@ import (
 	"io"
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
 // The stored objects do not show which resource has grown: the newest may only replace deleted
@@ -94,7 +94,7 @@ func (g *Guard) save(isLast bool) {
 	}
 	data, err := json.Marshal(saved)
 	if err == nil {
-		err = durable.Replace(g.FS, g.filePath(), bytes.NewReader(data))
+		err = disk.Replace(g.FS, g.filePath(), bytes.NewReader(data))
 	}
 	if err != nil { // the next significant change retries
 		g.Logger.Warn("failed to save the growth of the Kubernetes resources", "error", err)

@@ -19,7 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/admission"
 	"github.com/kvorum/kvorum/internal/member/health"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -399,7 +399,7 @@ func TestRestartKeepsTheFlood(t *testing.T) {
 	withKubernetes(t, "corrupt file", func(t *testing.T, f *fixture) {
 		f.hold("secrets/helm/", 64)
 		f.flood(1000, kib(8), reports)
-		if err := durable.Replace(f.FS, fileName, strings.NewReader(`{"ledger":`)); err != nil {
+		if err := disk.Replace(f.FS, fileName, strings.NewReader(`{"ledger":`)); err != nil {
 			t.Fatal(err)
 		}
 		f.restart()

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/internal/util/laxproto"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // The auth state is stored in these records:
@@ -71,7 +71,7 @@ func record[M any, P interface {
 	if m == nil {
 		return remove([]byte(key))
 	}
-	b, err := laxproto.Marshal(m) // a role name from etcd may not be valid UTF-8
+	b, err := wire.MarshalLax(m) // a role name from etcd may not be valid UTF-8
 	if err != nil {
 		return fmt.Errorf("failed to encode %q: %w", key, err)
 	}
@@ -103,7 +103,7 @@ func (s *State) load(key string, value []byte) error {
 	}
 	if name, ok := strings.CutPrefix(key, rolePrefix); ok {
 		r := &authpb.Role{}
-		if err := laxproto.Unmarshal(value, r); err != nil || string(r.Name) != name {
+		if err := wire.UnmarshalLax(value, r); err != nil || string(r.Name) != name {
 			return fmt.Errorf("%w: role %q", ErrMalformed, name)
 		}
 		s.roles[name] = r
@@ -111,7 +111,7 @@ func (s *State) load(key string, value []byte) error {
 	}
 	if name, ok := strings.CutPrefix(key, userPrefix); ok {
 		u := &authpb.User{}
-		if err := laxproto.Unmarshal(value, u); err != nil || string(u.Name) != name ||
+		if err := wire.UnmarshalLax(value, u); err != nil || string(u.Name) != name ||
 			!slices.IsSorted(u.Roles) {
 			return fmt.Errorf("%w: user %q", ErrMalformed, name)
 		}

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"github.com/kvorum/kvorum/internal/util/varint"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 const (
@@ -35,7 +35,7 @@ func (c *CatalogChange) encode() []byte {
 
 // decodeCatalogChange returns nil if b is malformed.
 func decodeCatalogChange(b []byte) *CatalogChange {
-	d := varint.Decoder{Rest: b}
+	d := wire.Decoder{Rest: b}
 	c := &CatalogChange{IfVersion: d.Uint(), ID: d.Uint()}
 	c.Record = d.Rest
 	if d.Rest = nil; !d.Done() || c.check() != nil {

@@ -3,7 +3,7 @@ package command
 import (
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/kvorum/kvorum/internal/util/varint"
+	"github.com/kvorum/kvorum/internal/util/wire"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -23,7 +23,7 @@ func EncodeUpgrade(u Upgrade) []byte {
 }
 
 func decodeUpgrade(b []byte) (u Upgrade, ok bool) {
-	d := varint.Decoder{Rest: b}
+	d := wire.Decoder{Rest: b}
 	u = Upgrade{Level: d.Uint(), ConfigIndex: group.Index(d.Uint())}
 	return u, d.Done() && u.Level != 0
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/attribution"
 	"github.com/kvorum/kvorum/internal/kv/lease"
-	"github.com/kvorum/kvorum/internal/util/laxproto"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // Most commands are puts and transactions. The protobuf library takes longer to decode one than the
@@ -391,7 +391,7 @@ func (r *Reader) Read(command []byte) (*Command, error) {
 	default:
 		c.Request = new(pb.InternalRaftRequest)
 		wellFormed := proto.Unmarshal(command, c.Request) == nil
-		if !wellFormed && laxproto.Unmarshal(command, c.Request) != nil {
+		if !wellFormed && wire.UnmarshalLax(command, c.Request) != nil {
 			return nil, ErrInvalidRequest
 		}
 		if extValid = c.Extension.decode(c.Request); !extValid {

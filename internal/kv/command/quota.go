@@ -7,7 +7,7 @@ import (
 	"math"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/util/varint"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // MaxQuotaPrefixBytes limits the length of a quota's prefix.
@@ -46,7 +46,7 @@ func (q QuotaChange) encode() []byte {
 
 // decodeQuotaChange returns nil if b is malformed.
 func decodeQuotaChange(b []byte) *QuotaChange {
-	d := varint.Decoder{Rest: b}
+	d := wire.Decoder{Rest: b}
 	maxKeys, maxBytes := d.Uint(), d.Uint()
 	prefix := d.Rest
 	if d.Rest = nil; !d.Done() || max(maxKeys, maxBytes) > math.MaxInt64 ||

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Limits of an Expirer.
@@ -117,7 +117,7 @@ func (e *Expirer) Start(now time.Time, term uint64, grace time.Duration, list fu
 			e.set(i, now, seconds(l.Left())+grace)
 		}
 	}
-	chans.Signal(e.wake)
+	wait.Signal(e.wake)
 }
 
 // Stop stops tracking leases. It is called when this member may no longer be the leader.
@@ -171,7 +171,7 @@ func (e *Expirer) Granted(now time.Time, l Lease) {
 	i.long = seconds(l.TTL) > CheckpointInterval
 	delete(e.pending, l.ID) // the batch holds an earlier lease with this ID
 	e.set(i, now, seconds(l.TTL))
-	chans.Signal(e.wake)
+	wait.Signal(e.wake)
 }
 
 // Revoked stops tracking a lease.

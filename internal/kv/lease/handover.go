@@ -3,7 +3,7 @@ package lease
 import (
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // A new leader cannot know when a lease was last renewed, so it restarts the TTL. An abandoned
@@ -65,6 +65,6 @@ func (e *Expirer) Inherit(now time.Time, h Handover, grace time.Duration) error 
 			e.set(i, now, left)
 		}
 	}
-	chans.Signal(e.wake)
+	wait.Signal(e.wake)
 	return nil
 }

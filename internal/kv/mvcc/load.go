@@ -9,7 +9,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/keyrun"
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
@@ -122,7 +122,7 @@ func (l *loader) readRecords() error {
 		if err == nil {
 			return nil
 		}
-		if !diskspace.IsInsufficient(err) {
+		if !disk.IsInsufficient(err) {
 			return err
 		}
 		// The rest stays in memory. If Open failed instead, the operator could not even compact to
@@ -158,7 +158,7 @@ func (l *loader) fitsAtOnce(tables []record.Table) bool {
 
 // readInLayers builds one layer at a time, and moves all but the last to disk. If it is
 // interrupted, the next Open continues from the horizon. If a layer does not fit, it returns
-// diskspace.ErrInsufficient, and leaves the records after the horizon unindexed.
+// disk.ErrInsufficient, and leaves the records after the horizon unindexed.
 func (l *loader) readInLayers() error {
 	for {
 		layer, err := l.readLayer()
@@ -189,7 +189,7 @@ func (l *loader) readInLayers() error {
 
 // writeLayer moves the active layer, whose last revision is given, to disk.
 func (l *loader) writeLayer(last int64) error {
-	// Package diskspace lets a job use only a share of the free space. All layers count as one job,
+	// Package disk lets a job use only a share of the free space. All layers count as one job,
 	// because each could otherwise take that share of what the previous one has left.
 	indexBytes, err := l.db.DiskBytes(pebbledb.Bounds{
 		Lower: []byte{record.DiskIndexPrefix}, Upper: []byte{record.DiskIndexPrefix + 1},
@@ -205,7 +205,7 @@ func (l *loader) writeLayer(last int64) error {
 	}
 	for l.view.Frozen != nil {
 		err := l.writeFrozen()
-		if diskspace.IsInsufficient(err) {
+		if disk.IsInsufficient(err) {
 			// The layer is given up, so its partial output would only take the space that is short.
 			output := keyrun.Bounds(l.work.frozen.run.ID())
 			deleteErr := index.DeleteUnused(l.db, output, l.view.Disk.QueueTail())

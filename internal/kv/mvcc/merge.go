@@ -8,7 +8,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/keyrun"
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
 	"github.com/kvorum/kvorum/internal/util/assert"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // A merge replaces consecutive runs with one, so that reads search fewer and compacted revisions
@@ -111,7 +111,7 @@ func (s *State) mergeRuns() error {
 	for run == nil && err == nil && s.mayMergeAhead() {
 		run, err = s.stepMerge(job)
 	}
-	if diskspace.IsInsufficient(err) {
+	if disk.IsInsufficient(err) {
 		s.denyMerge(job.first, err)
 		return s.abandonMerge(job)
 	}
@@ -218,7 +218,7 @@ func (s *State) startMergeIfDue(goal spillGoal) error {
 		return nil
 	}
 	err := s.checkMergeSpace(runs[first:])
-	if diskspace.IsInsufficient(err) {
+	if disk.IsInsufficient(err) {
 		s.denyMerge(first, err)
 		return nil
 	}

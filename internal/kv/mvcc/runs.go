@@ -6,14 +6,14 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/keyrun"
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
 	"github.com/kvorum/kvorum/internal/util/assert"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
 // runWriter is a run that is being written.
 type runWriter struct {
 	*keyrun.Writer
-	space *diskspace.Job // stops the run before it fills the disk
+	space *disk.Job // stops the run before it fills the disk
 }
 
 // newRunWriterLocked starts a run under a new ID. The run omits the revisions that the current
@@ -30,7 +30,7 @@ func (s *State) newRunWriterLocked(source keyrun.Source) runWriter {
 
 // writeStep commits what one step of a job writes. After a denial, the job can still continue.
 func (s *State) writeStep(
-	space *diskspace.Job, step func(b pebbledb.Batch, maxBytes int) (*keyrun.Run, error),
+	space *disk.Job, step func(b pebbledb.Batch, maxBytes int) (*keyrun.Run, error),
 ) (*keyrun.Run, error) {
 	stepBytes := s.limits().StepBytes
 	if err := space.Grow(stepBytes); err != nil {

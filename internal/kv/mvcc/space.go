@@ -6,10 +6,10 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/keyrun"
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
-// The work on the disk index follows the rule of package diskspace. No read or write depends on
+// The work on the disk index follows the rule of package disk. No read or write depends on
 // that work, so a denial costs only memory and speed:
 //
 //	denied     consequence
@@ -20,13 +20,13 @@ import (
 
 // denials holds the work that has lacked disk space. State.mu guards it.
 type denials struct {
-	// layer and merge wrap diskspace.ErrInsufficient, or are nil.
+	// layer and merge wrap disk.ErrInsufficient, or are nil.
 	layer, merge error
 	// firstMergeable is the position after the oldest run of the newest denied merge, or 0.
 	firstMergeable int
 }
 
-// SpillDenial returns an error that wraps diskspace.ErrInsufficient if any work of Spill waits for
+// SpillDenial returns an error that wraps disk.ErrInsufficient if any work of Spill waits for
 // disk space. It is safe for concurrent use.
 func (s *State) SpillDenial() error {
 	s.mu.RLock()
@@ -61,8 +61,8 @@ func (s *State) checkSpace(moreBytes, writtenBytes int64) error {
 
 // newRunJob returns the job that writes a run. Its steps count their input, most of which may be
 // dropped or compressed, so the job measures its output instead.
-func (s *State) newRunJob(id uint64) *diskspace.Job {
-	return &diskspace.Job{Check: func(moreBytes, _ int64) error {
+func (s *State) newRunJob(id uint64) *disk.Job {
+	return &disk.Job{Check: func(moreBytes, _ int64) error {
 		if s.db.FitsEasily(moreBytes) {
 			return nil
 		}

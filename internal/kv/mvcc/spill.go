@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // Spill moves the index to disk as an LSM tree does. It freezes a full layer, writes it as a run,
@@ -127,7 +127,7 @@ func (s *State) Spill() (worked bool, err error) { return s.spill(keepSmall) }
 
 // Purge is like Spill, but also rewrites the runs if they list revisions that a compaction at the
 // given revision has dropped. It does nothing once they do not. Pruning must have finished. It
-// returns diskspace.ErrInsufficient if the new run does not fit.
+// returns disk.ErrInsufficient if the new run does not fit.
 func (s *State) Purge(compacted int64) (more bool, err error) {
 	s.mu.RLock()
 	wasPurged := s.purgedAt >= compacted
@@ -179,7 +179,7 @@ func (s *State) spill(goal spillGoal) (worked bool, err error) {
 		}
 	}
 	switch {
-	case diskspace.IsInsufficient(err):
+	case disk.IsInsufficient(err):
 		// A merge records its own denial, so this is a layer's. A frozen layer cannot be thawed, so
 		// its job only pauses.
 		s.denyLayer(err)

@@ -14,7 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -225,7 +225,7 @@ func TestEachBatchStoresItsOwnPosition(t *testing.T) {
 // TestRepairKeepsTheBatchesOfAFailedApply repairs a store with a copy that is older than the last
 // batch. Watchers have received that batch, so the revision must not decrease.
 func TestRepairKeepsTheBatchesOfAFailedApply(t *testing.T) {
-	fs := disk.New(disk.Options{})
+	fs := simdisk.New(simdisk.Options{})
 	opts := tolerantOptions(fs)
 	opts.batchBytes = 1
 	s := withVersions(t, opts, summaryLevel)

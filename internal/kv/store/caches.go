@@ -5,7 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // blockCache is a Pebble block cache that can be resized. Pebble's own size is fixed, so the cache
@@ -81,7 +81,7 @@ func (c *caches) ResizeIndex(sizeBytes int64) {
 	defer c.db.release(g)
 	maySpill := g.state.ResizeIndex(sizeBytes)
 	if maySpill {
-		chans.Signal(c.indexer.due)
+		wait.Signal(c.indexer.due)
 	}
 }
 

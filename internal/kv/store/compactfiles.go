@@ -11,8 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
@@ -30,7 +29,7 @@ func (p *pruner) compactPrunedFiles(ctx context.Context, g *generation) error {
 	var denial error
 	for _, end := range p.pieceEnds(g, from, to) {
 		err := p.compactFiles(ctx, g, from, end)
-		if diskspace.IsInsufficient(err) {
+		if disk.IsInsufficient(err) {
 			denial = err // a later piece may have more to free
 		} else if err != nil {
 			return err
@@ -45,7 +44,7 @@ const pieceShare = 3
 
 // pieceEnds splits [from, to) into ranges whose file compactions fit on the disk.
 func (p *pruner) pieceEnds(g *generation, from, to []byte) (ends [][]byte) {
-	disk, diskErr := durable.DiskUsage(p.db.opts.FS, p.db.opts.Dir)
+	disk, diskErr := disk.Usage(p.db.opts.FS, p.db.opts.Dir)
 	levels, err := pebbledb.Unwrap(g.db).SSTables(pebble.WithKeyRangeFilter(from, to))
 	if diskErr != nil || err != nil {
 		return [][]byte{to}
@@ -82,7 +81,7 @@ func (p *pruner) FreeSpace(ctx context.Context, thorough bool) error {
 	}
 	// If pruning lacks the space for the key index, the records that it has deleted can provide it.
 	pruneErr := p.AwaitPruning(ctx)
-	if pruneErr != nil && !diskspace.IsInsufficient(pruneErr) {
+	if pruneErr != nil && !disk.IsInsufficient(pruneErr) {
 		return pruneErr
 	}
 	if !thorough && !g.wastesSpace() {

@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/kvorum/kvorum/internal/testutil/powercut"
+	"github.com/kvorum/kvorum/internal/testutil/faultfs"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -41,7 +41,7 @@ func TestStateIsAPrefixAfterACrash(t *testing.T) {
 				crashStep(t, s, rng)
 				want[s.Position().Index] = dump(t, s)
 				durable := s.DurableIndex()
-				for i, fs := range powercut.Leftovers(mem, rng, 1) {
+				for i, fs := range faultfs.Leftovers(mem, rng, 1) {
 					opts.FS = fs
 					c := mustOpen(t, opts)
 					at := c.Position().Index
@@ -102,8 +102,8 @@ func crashStep(t *testing.T, s *Store, rng *rand.Rand) {
 	}
 }
 
-func newCutter(t *testing.T, halves int) *powercut.Cutter {
-	c := powercut.New(halves)
+func newCutter(t *testing.T, halves int) *faultfs.Cutter {
+	c := faultfs.NewCutter(halves)
 	c.SkipRepeats = true
 	t.Cleanup(func() { c.Set(nil) })
 	return c

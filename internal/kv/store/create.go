@@ -7,14 +7,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 // Exists reports whether dir contains a database.
 func Exists(fs vfs.FS, dir string) (bool, error) {
-	return durable.Exists(fs, fs.PathJoin(dir, currentFile))
+	return disk.Exists(fs, fs.PathJoin(dir, currentFile))
 }
 
 // Create writes the initial database of a new cluster, which is identical on all members: no keys,
@@ -84,7 +84,7 @@ func (o Options) makeDir() error {
 	case exists:
 		return fmt.Errorf("failed to create the database: %s already contains one", o.Dir)
 	}
-	if err := durable.MakeDir(o.FS, o.Dir); err != nil {
+	if err := disk.MakeDir(o.FS, o.Dir); err != nil {
 		return fmt.Errorf("failed to create the database: %w", err)
 	}
 	return o.removeObsolete("") // the remains of an interrupted creation

@@ -14,8 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kvorum/kvorum/internal/util/uncached"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -51,7 +51,7 @@ func fileWith(t *testing.T, fs vfs.FS, text string) (path string, offset int64) 
 	return "", 0
 }
 
-func flipIn(t *testing.T, fs *disk.FS, text string) {
+func flipIn(t *testing.T, fs *simdisk.FS, text string) {
 	t.Helper()
 	path, at := fileWith(t, fs, text)
 	if err := fs.FlipBit(path, 8*at); err != nil {
@@ -73,7 +73,7 @@ func withVersions(t *testing.T, opts Options, level uint64) *Store {
 }
 
 func TestCorruptionCostsOnlyWhatItTouches(t *testing.T) {
-	fs := disk.New(disk.Options{})
+	fs := simdisk.New(simdisk.Options{})
 	s := withVersions(t, tolerantOptions(fs), summaryLevel)
 	defer mustClose(t, s)
 	pos, intact := viewBytes(t, s)
@@ -109,7 +109,7 @@ func TestCorruptionCostsOnlyWhatItTouches(t *testing.T) {
 
 // TestScrubFindsEveryFlippedByte covers the files without which the store would not open.
 func TestScrubFindsEveryFlippedByte(t *testing.T) {
-	fs := disk.New(disk.Options{})
+	fs := simdisk.New(simdisk.Options{})
 	s := mustCreate(t, tolerantOptions(fs))
 	defer mustClose(t, s)
 	mustApply(t, s, put("key", "value"))
@@ -140,13 +140,13 @@ func TestScrubFindsEveryFlippedByte(t *testing.T) {
 
 // TestCorruptManifestDeletesNoTable covers a record that Pebble would take for the end of the file.
 func TestCorruptManifestDeletesNoTable(t *testing.T) {
-	fs := disk.New(disk.Options{})
+	fs := simdisk.New(simdisk.Options{})
 	opts := tolerantOptions(fs)
 	s := withVersions(t, opts, 1)
 	mustApply(t, s, put("e", "later"))
 	mustFlush(t, s)
 	mustClose(t, s)
-	m, _ := opts.verifyManifest(&uncached.Reader{FS: fs}, dbName(1), func() {})
+	m, _ := opts.verifyManifest(&disk.UncachedReader{FS: fs}, dbName(1), func() {})
 	first, _ := decodeChunk(readFile(t, fs, m.path))
 	_ = fs.FlipBit(m.path, int64(8*first))
 	if _, err := Open(opts); !errors.Is(err, ErrDamaged) {
@@ -158,14 +158,14 @@ func TestCorruptManifestDeletesNoTable(t *testing.T) {
 }
 
 func TestLastManifestRecordIsTornOnlyIfTheLogCoversIt(t *testing.T) {
-	fs := disk.New(disk.Options{})
+	fs := simdisk.New(simdisk.Options{})
 	opts := tolerantOptions(fs)
 	s := withVersions(t, opts, 1)
 	mustApply(t, s, put("e", "later"))
 	truncated := s.Position().Index
 	mustFlush(t, s)
 	mustClose(t, s)
-	m, _ := opts.verifyManifest(&uncached.Reader{FS: fs}, dbName(1), func() {})
+	m, _ := opts.verifyManifest(&disk.UncachedReader{FS: fs}, dbName(1), func() {})
 	_ = fs.FlipBit(m.path, 8*m.sizeBytes-1)
 	opts.LogTruncated = func() group.Index { return truncated }
 	if _, err := Open(opts); !errors.Is(err, ErrDamaged) {
@@ -236,7 +236,7 @@ func TestSalvageListsItsLosses(t *testing.T) {
 		{1, "b-current", "a-cur b-out c-cur d-cur", "", "a b c"},
 		{summaryLevel, "peerURLs", "a-cur b-cur c-cur d-cur", "", "a b c d"},
 	} {
-		fs := disk.New(disk.Options{})
+		fs := simdisk.New(simdisk.Options{})
 		s := withVersions(t, tolerantOptions(fs), c.level)
 		for text := range strings.FieldsSeq(c.corrupt) {
 			flipIn(t, fs, text)
@@ -288,14 +288,14 @@ func TestSalvageKeepsUsersThatWereNotFlushed(t *testing.T) {
 
 func TestRecheckEndsAReadError(t *testing.T) {
 	for _, during := range []string{"a read", "a write", "the start"} {
-		fs := disk.New(disk.Options{})
+		fs := simdisk.New(simdisk.Options{})
 		opts := tolerantOptions(fs)
 		opts.OnCorruptOpen = func(error, group.Configuration) error { return nil }
 		s := withVersions(t, opts, summaryLevel)
 		transfer(t, s, s) // empties the caches
-		fs.SetHook(func(op disk.Op) error {
-			if op.Kind == disk.OpRead && strings.HasSuffix(op.Path, ".sst") {
-				return disk.ErrInput
+		fs.SetHook(func(op simdisk.Op) error {
+			if op.Kind == simdisk.OpRead && strings.HasSuffix(op.Path, ".sst") {
+				return simdisk.ErrInput
 			}
 			return nil
 		})
@@ -350,8 +350,8 @@ func TestQuietStoreIsFlushed(t *testing.T) {
 }
 
 // failOn makes each operation fail whose path has the given suffix.
-func failOn(fs *disk.FS, suffix string, err error) {
-	fs.SetHook(func(op disk.Op) error {
+func failOn(fs *simdisk.FS, suffix string, err error) {
+	fs.SetHook(func(op simdisk.Op) error {
 		if strings.HasSuffix(op.Path, suffix) {
 			return err
 		}
@@ -361,7 +361,7 @@ func failOn(fs *disk.FS, suffix string, err error) {
 
 // TestUnreadableFileIsNeitherCorruptNorAbsent covers errors that prove nothing about a file.
 func TestUnreadableFileIsNeitherCorruptNorAbsent(t *testing.T) {
-	fs := disk.New(disk.Options{})
+	fs := simdisk.New(simdisk.Options{})
 	opts := tolerantOptions(fs)
 	s := withVersions(t, opts, summaryLevel)
 	if err := s.CopyMetadata(); err != nil {

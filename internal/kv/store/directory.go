@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/kvorum/kvorum/internal/raft/statedir"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 const (
@@ -38,7 +38,7 @@ func (o Options) files() statedir.Dir { return statedir.Dir{FS: o.FS, Path: o.Di
 
 func (o Options) join(name string) string { return o.files().Join(name) }
 
-func (o Options) syncDir() error { return durable.SyncDir(o.FS, o.Dir) }
+func (o Options) syncDir() error { return disk.SyncDir(o.FS, o.Dir) }
 
 // databases returns the names of all databases in ascending order.
 func (o Options) databases() ([]string, error) {

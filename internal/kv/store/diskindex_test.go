@@ -14,7 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -124,7 +124,7 @@ func TestStageBuildsTheDiskIndex(t *testing.T) {
 // TestCorruptDiskIndexIsRebuilt damages a store that has no peer.
 func TestCorruptDiskIndexIsRebuilt(t *testing.T) {
 	for _, during := range []string{"a scrub", "a read", "a write", "the start"} {
-		fs := disk.New(disk.Options{})
+		fs := simdisk.New(simdisk.Options{})
 		opts := tolerantOptions(fs)
 		opts.OnCorruptOpen = func(error, group.Configuration) error { return nil }
 		s := storeWithDiskIndex(t, opts)
@@ -168,7 +168,7 @@ func TestCorruptDiskIndexIsRebuilt(t *testing.T) {
 }
 
 // overwrite flips a bit in every block of a table's first half.
-func overwrite(t *testing.T, fs *disk.FS, path string) {
+func overwrite(t *testing.T, fs *simdisk.FS, path string) {
 	for at := 0; at < len(readFile(t, fs, path))/2; at += 500 {
 		if err := fs.FlipBit(path, 8*int64(at)); err != nil {
 			t.Fatal(err)

@@ -9,8 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // diskMonitor is the state that one database shares with Pebble's callbacks: it receives their
@@ -141,19 +141,19 @@ func (l *diskListener) flushEnded(i pebble.FlushInfo) {
 	recordFlush(&monitor.compression, i)
 	monitor.stall.flushes.Add(1)
 	monitor.onFlush()
-	chans.Signal(monitor.sstablesChanged)
+	wait.Signal(monitor.sstablesChanged)
 }
 
 func (l *diskListener) compactionEnded(i pebble.CompactionInfo) {
 	monitor := l.monitor
 	monitor.pacer.compactionEnded()
-	chans.Signal(monitor.sstablesChanged)
+	wait.Signal(monitor.sstablesChanged)
 	// Apply must not wait for compactions that cannot succeed; see awaitWritable.
 	if isDamage(i.Err) {
 		monitor.stall.corruption.Store(&i.Err)
 		monitor.retrying.Store(true)
 	}
-	denied := diskspace.IsInsufficient(i.Err)
+	denied := disk.IsInsufficient(i.Err)
 	wasDenied := monitor.stall.denied.Swap(denied)
 	if denied && !wasDenied { // the compaction is retried, so only the first denial is logged
 		l.opts.Logger.Warn("postponed merging the database's files; free up disk space",
@@ -163,7 +163,7 @@ func (l *diskListener) compactionEnded(i pebble.CompactionInfo) {
 	if hasFailed {
 		l.reportFailure("compact", i.Err)
 	}
-	chans.Signal(monitor.stall.compactionEnded)
+	wait.Signal(monitor.stall.compactionEnded)
 }
 
 func (l *diskListener) backgroundError(err error) {
@@ -175,7 +175,7 @@ func (l *diskListener) backgroundError(err error) {
 		// writes the disk index would wait forever for the flush.
 		l.monitor.serving.Store(true)
 		l.reportFailure("flush", err)
-	case diskspace.IsInsufficient(err):
+	case disk.IsInsufficient(err):
 		// compactionEnded has logged it.
 	case isDamage(err):
 		l.reportFailure("read", err)

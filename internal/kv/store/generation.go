@@ -246,7 +246,7 @@ func (d *database) Flush() error {
 	return nil
 }
 
-// CheckGrowth returns diskspace.ErrInsufficient unless a job that fills the whole database, such as
+// CheckGrowth returns disk.ErrInsufficient unless a job that fills the whole database, such as
 // a restore, may add moreBytes to it.
 func (d *database) CheckGrowth(moreBytes int64) error {
 	g, err := d.acquireDatabase()

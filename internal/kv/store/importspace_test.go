@@ -9,8 +9,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 )
 
 // overwrites returns a fill function that writes one key n times, with incompressible values.
@@ -44,11 +44,11 @@ func TestImportThatIsNotPrunedAsClaimedOpens(t *testing.T) {
 func TestImportOnANearlyFullDisk(t *testing.T) {
 	for limitBytes, fits := range map[int64]bool{6 << 20: false, 11 << 20: true} {
 		t.Run(fmt.Sprint(limitBytes), func(t *testing.T) {
-			fs := disk.New(disk.Options{LimitBytes: limitBytes})
+			fs := simdisk.New(simdisk.Options{LimitBytes: limitBytes})
 			_, err := CreateFrom(testOptions(fs), testPosition, testMembers, 0, true,
 				overwrites(128, 64<<10))
 			usage, _ := fs.GetDiskUsage(testDir)
-			denied := diskspace.IsInsufficient(err) && usage.UsedBytes == 0
+			denied := disk.IsInsufficient(err) && usage.UsedBytes == 0
 			if (fits && err != nil) || (!fits && !denied) {
 				t.Errorf("got %v, and %d bytes in use", err, usage.UsedBytes)
 			}

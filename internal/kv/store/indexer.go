@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -49,7 +49,7 @@ func (ix *indexer) trigger(g *generation) {
 	case ix.db.opts.Deterministic:
 		ix.step()
 	default:
-		chans.Signal(ix.due)
+		wait.Signal(ix.due)
 	}
 }
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
-	"github.com/kvorum/kvorum/internal/util/uncached"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -81,7 +81,7 @@ func (in *Inspection) load(opts Options, name string) error {
 	if err != nil {
 		return err
 	}
-	if err := verifyTables(&uncached.Reader{FS: opts.FS}, files); err != nil {
+	if err := verifyTables(&disk.UncachedReader{FS: opts.FS}, files); err != nil {
 		return err
 	}
 	g := &generation{db: in.db}

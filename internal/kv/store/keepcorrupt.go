@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // A corrupt database is kept. Before it is replaced, it gets a corruptMarker with the error. When
@@ -27,7 +27,7 @@ func (d *database) markIfCorrupt(g *generation) error {
 		return nil
 	}
 	path := d.opts.FS.PathJoin(d.opts.join(g.name), corruptMarker)
-	err := durable.Replace(d.opts.FS, path, strings.NewReader(cause.Error()+"\n"))
+	err := disk.Replace(d.opts.FS, path, strings.NewReader(cause.Error()+"\n"))
 	if errors.Is(err, fs.ErrNotExist) { // there is nothing to keep
 		return nil
 	}
@@ -36,7 +36,7 @@ func (d *database) markIfCorrupt(g *generation) error {
 
 // discard deletes a database that is not in use, or renames it if it is corrupt.
 func (o Options) discard(name string) error {
-	corrupt, err := durable.Exists(o.FS, o.FS.PathJoin(o.join(name), corruptMarker))
+	corrupt, err := disk.Exists(o.FS, o.FS.PathJoin(o.join(name), corruptMarker))
 	switch {
 	case err != nil:
 		return err
@@ -48,32 +48,32 @@ func (o Options) discard(name string) error {
 
 // keepCorrupt renames the directory of a corrupt database. overlayfs rejects that with EXDEV for a
 // directory of a lower layer, whose files are then moved one at a time.
-func keepCorrupt(disk vfs.FS, from, to string) error {
-	err := durable.Rename(disk, from, to)
+func keepCorrupt(fs vfs.FS, from, to string) error {
+	err := disk.Rename(fs, from, to)
 	if errors.Is(err, syscall.EXDEV) {
-		return moveCorruptFiles(disk, from, to)
+		return moveCorruptFiles(fs, from, to)
 	}
 	return err
 }
 
 // moveCorruptFiles moves the files of a corrupt database to another directory, and removes from.
-func moveCorruptFiles(disk vfs.FS, from, to string) error {
-	names, err := disk.List(from)
+func moveCorruptFiles(fs vfs.FS, from, to string) error {
+	names, err := fs.List(from)
 	if err != nil {
 		return err
 	}
-	if err := durable.MakeDir(disk, to); err != nil {
+	if err := disk.MakeDir(fs, to); err != nil {
 		return err
 	}
 	// The marker moves last, because discard deletes a directory without it.
 	names = slices.DeleteFunc(names, func(name string) bool { return name == corruptMarker })
 	for _, name := range append(names, corruptMarker) {
-		source := disk.PathJoin(from, name)
-		if err := durable.Rename(disk, source, disk.PathJoin(to, name)); err != nil {
+		source := fs.PathJoin(from, name)
+		if err := disk.Rename(fs, source, fs.PathJoin(to, name)); err != nil {
 			return err
 		}
 	}
-	return disk.Remove(from)
+	return fs.Remove(from)
 }
 
 // KeptDatabases returns the paths of the corrupt databases that have been replaced.

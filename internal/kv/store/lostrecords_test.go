@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 )
 
 // storeWithLostRecords returns a flushed store that has silently lost 70 of its 283 keys.
@@ -84,7 +84,7 @@ func TestSalvageReportsLostRecords(t *testing.T) {
 // following compactions. An ignored error would make the rest of the table look absent.
 func TestReadErrorsLoseNoRecords(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
-	source := disk.New(disk.Options{})
+	source := simdisk.New(simdisk.Options{})
 	opts := tolerantOptions(source)
 	opts.SummaryBytes, opts.BlockCacheBytes = 64<<10, 1
 	s := mustCreate(t, opts)
@@ -103,18 +103,18 @@ func TestReadErrorsLoseNoRecords(t *testing.T) {
 	want := s.Keys()
 	mustClose(t, s)
 	for n, failed := int64(0), true; failed; n++ {
-		fs := source.Crash(rng, disk.KeepAll)
+		fs := source.Crash(rng, simdisk.KeepAll)
 		var reads atomic.Int64
 		var unreadable atomic.Pointer[string]
-		fs.SetHook(func(op disk.Op) error {
-			if op.Kind != disk.OpRead || !strings.HasSuffix(op.Path, ".sst") {
+		fs.SetHook(func(op simdisk.Op) error {
+			if op.Kind != simdisk.OpRead || !strings.HasSuffix(op.Path, ".sst") {
 				return nil
 			}
 			if reads.Add(1) == n+1 {
 				unreadable.Store(&op.Path)
 			}
 			if path := unreadable.Load(); path != nil && *path == op.Path {
-				return disk.ErrInput
+				return simdisk.ErrInput
 			}
 			return nil
 		})

@@ -8,9 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs/atomicfs"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
-	"github.com/kvorum/kvorum/internal/util/uncached"
 )
 
 // Pebble takes a corrupt record in its manifest for the end of the file. It then opens an older
@@ -56,9 +55,9 @@ func (m manifest) corruptIfLost(err error) error {
 // verifyManifest returns ErrDamaged unless the manifest of the named database is intact, or ends in
 // a record that may be a torn write. awaitWrite must wait for a write that is in progress.
 func (o Options) verifyManifest(
-	r *uncached.Reader, name string, awaitWrite func(),
+	r *disk.UncachedReader, name string, awaitWrite func(),
 ) (m manifest, err error) {
-	o.FS = durable.Rereading(o.FS)
+	o.FS = disk.Rereading(o.FS)
 	file, err := atomicfs.ReadMarker(o.FS, o.join(name), "manifest")
 	m.path = o.FS.PathJoin(o.join(name), file)
 	if err != nil {

@@ -11,9 +11,9 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/util/chans"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -32,7 +32,7 @@ func (o Options) metadataPath(name string) string {
 // triggerMetadataCopy wakes upkeep.run, if the store can make use of a copy.
 func (u *upkeep) triggerMetadataCopy() {
 	if u.db.opts.OnCorruptOpen != nil {
-		chans.Signal(u.metadataChanged)
+		wait.Signal(u.metadataChanged)
 	}
 }
 
@@ -72,7 +72,7 @@ func (u *upkeep) copyMetadata(g *generation) error {
 		return err
 	}
 	w.end()
-	return durable.Replace(u.db.opts.FS, u.db.opts.metadataPath(g.name), &content)
+	return disk.Replace(u.db.opts.FS, u.db.opts.metadataPath(g.name), &content)
 }
 
 // readMetadataCopy calls visit for each record in the copy of the named database's metadata.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -77,7 +77,7 @@ func (o Options) removeUnfinishedTables(name string) {
 	if o.readOnly {
 		return
 	}
-	hasSpace := diskspace.Check(o.FS, o.Dir, int64(o.WriteBufferBytes), 0) == nil
+	hasSpace := disk.CheckSpace(o.FS, o.Dir, int64(o.WriteBufferBytes), 0) == nil
 	if hasSpace {
 		return
 	}

@@ -10,9 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs/atomicfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
-	"github.com/kvorum/kvorum/internal/util/uncached"
 )
 
 // Target sizes of Pebble's SSTables.
@@ -100,7 +99,7 @@ func (o Options) verifyClosed(name string) (manifest, error) {
 		return manifest{}, err
 	}
 	awaitWrites := func() {} // nothing writes the manifest
-	return o.verifyManifest(&uncached.Reader{FS: o.FS}, name, awaitWrites)
+	return o.verifyManifest(&disk.UncachedReader{FS: o.FS}, name, awaitWrites)
 }
 
 // classifyOpenError wraps ErrDamaged around an error of Pebble, if that fits.
@@ -122,7 +121,7 @@ func pebbleOptions(
 	o Options, mode openMode, guard *dirSyncGuard, monitor *diskMonitor,
 ) *pebble.Options {
 	opts := &pebble.Options{
-		FS:     durable.ForPebble(guard),
+		FS:     disk.ForPebble(guard),
 		Logger: pebbleLogger{o},
 		// The Raft log is the write-ahead log. A crash keeps the batches up to the last flush.
 		DisableWAL:              true,
@@ -173,7 +172,7 @@ func pebbleOptions(
 // checkPebbleFormat returns ErrNewerFormat if this version of Pebble does not support the named
 // database, for which Pebble has no sentinel error. It fails if it cannot read the format.
 func (o Options) checkPebbleFormat(name string) error {
-	text, err := atomicfs.ReadMarker(durable.Rereading(o.FS), o.join(name), "format-version")
+	text, err := atomicfs.ReadMarker(disk.Rereading(o.FS), o.join(name), "format-version")
 	if isSystemCallError(err) {
 		return manifest{path: o.join(name)}.corruptIfLost(err)
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // lowerLayerFS cannot rename directories, like overlayfs. It fails after a number of renames.
@@ -32,9 +32,9 @@ func (f *lowerLayerFS) Rename(from, to string) error {
 func TestCorruptDatabaseIsKeptOnOverlayFS(t *testing.T) {
 	want := []string{"1.sst", corruptMarker, "MANIFEST"}
 	fs := &lowerLayerFS{FS: vfs.NewMem()}
-	err := durable.MakeDir(fs, "state/db-1")
+	err := disk.MakeDir(fs, "state/db-1")
 	for _, name := range want {
-		err = errors.Join(err, durable.Replace(fs.FS, "state/db-1/"+name, strings.NewReader(name)))
+		err = errors.Join(err, disk.Replace(fs.FS, "state/db-1/"+name, strings.NewReader(name)))
 	}
 	if err != nil {
 		t.Fatal(err)

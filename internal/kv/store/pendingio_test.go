@@ -6,16 +6,16 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 // TestHangingFlush checks that the store reports a flush that hangs in any of its operations, and
 // keeps the caller of ApplyQuick from waiting for it.
 func TestHangingFlush(t *testing.T) {
-	for _, kind := range []disk.OpKind{disk.OpCreate, disk.OpWrite, disk.OpSync} {
+	for _, kind := range []simdisk.OpKind{simdisk.OpCreate, simdisk.OpWrite, simdisk.OpSync} {
 		synctest.Test(t, func(t *testing.T) {
-			fs := disk.New(disk.Options{})
+			fs := simdisk.New(simdisk.Options{})
 			opts := testOptions(fs)
 			opts.Deterministic, opts.Now = false, time.Now
 			s := mustCreate(t, opts)
@@ -35,7 +35,7 @@ func TestHangingFlush(t *testing.T) {
 			check(0, true)
 
 			resume, flushed := make(chan struct{}), make(chan error)
-			fs.SetHook(func(op disk.Op) error {
+			fs.SetHook(func(op simdisk.Op) error {
 				if op.Kind == kind && strings.HasSuffix(op.Path, ".sst") {
 					<-resume
 				}

@@ -21,7 +21,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -102,7 +102,7 @@ type storageRun struct {
 	log                 []group.Entry // from index 2 on
 	keys, sizes         int           // the numbers of keys and of valueSizes in use
 
-	disk       *disk.FS
+	disk       *simdisk.FS
 	unreadable atomic.Pointer[string] // a file whose reads fail
 	corrupted  bool                   // since the last repair
 	store      *Store
@@ -112,7 +112,7 @@ type storageRun struct {
 func newStorageRun(t *testing.T, seed uint64, reached map[string]int) *storageRun {
 	r := &storageRun{
 		t: t, rng: rand.New(rand.NewPCG(seed, 1)), noise: rand.NewChaCha8([32]byte{}),
-		reached: reached, model: versions{}, revision: 1, disk: disk.New(disk.Options{}),
+		reached: reached, model: versions{}, revision: 1, disk: simdisk.New(simdisk.Options{}),
 	}
 	r.keys, r.sizes = oneOf(r.rng, 10, 100, 2000), oneOf(r.rng, 3, 7, 7, len(valueSizes))
 	r.peer = mustCreate(t, Options{FS: vfs.NewMem(), Dir: testDir, Deterministic: true})
@@ -135,9 +135,9 @@ func (r *storageRun) must(err error) {
 
 // options draws new settings for each start.
 func (r *storageRun) options() Options {
-	r.disk.SetHook(func(op disk.Op) error {
-		if path := r.unreadable.Load(); op.Kind == disk.OpRead && path != nil && op.Path == *path {
-			return disk.ErrInput
+	r.disk.SetHook(func(op simdisk.Op) error {
+		if path := r.unreadable.Load(); op.Kind == simdisk.OpRead && path != nil && op.Path == *path {
+			return simdisk.ErrInput
 		}
 		return nil
 	})
@@ -382,7 +382,7 @@ func (r *storageRun) crash(options func() Options) {
 	if !r.corrupted {
 		r.reached["summaries or disk index"] += countDerived(r.t, r.store)
 	}
-	r.disk = r.disk.Crash(r.rng, disk.DrawLoss(r.rng))
+	r.disk = r.disk.Crash(r.rng, simdisk.DrawLoss(r.rng))
 	mustClose(r.t, r.store)
 	r.store = mustOpen(r.t, options())
 	err := r.store.Failure()
@@ -436,7 +436,7 @@ func (r *storageRun) repair() {
 // checkSalvage checks that a salvage lists every key that it does not bring back as it is.
 func (r *storageRun) checkSalvage() {
 	r.must(r.store.Flush())
-	opts := Options{FS: r.disk.Crash(r.rng, disk.KeepAll), Dir: "salvaged", Deterministic: true}
+	opts := Options{FS: r.disk.Crash(r.rng, simdisk.KeepAll), Dir: "salvaged", Deterministic: true}
 	found, err := Salvage(r.t.Context(), testDir, opts, nil)
 	r.must(err)
 	opts.verify = true

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -59,7 +59,7 @@ func (p *pruner) trigger(g *generation) {
 	if p.db.opts.Deterministic {
 		p.step(g)
 	} else {
-		chans.Signal(p.due)
+		wait.Signal(p.due)
 	}
 }
 
@@ -230,12 +230,12 @@ func (p *pruner) Pruning() bool {
 
 // AwaitPruning waits until the compacted revisions have been removed, so that no snapshot or export
 // contains them. Meanwhile, pruning runs without its long pauses. It returns
-// diskspace.ErrInsufficient if pruning has to wait for disk space.
+// disk.ErrInsufficient if pruning has to wait for disk space.
 func (p *pruner) AwaitPruning(ctx context.Context) error {
 	p.waiters.Add(1)
 	defer p.waiters.Add(-1)
 	p.indexer.retry() // an earlier denial must not be returned if space has been freed since
-	chans.Signal(p.awaited)
+	wait.Signal(p.awaited)
 	return p.await(ctx, func() (done bool, err error) {
 		g := p.db.acquire()
 		defer p.db.release(g)

@@ -1,7 +1,7 @@
 package store
 
 import (
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -49,7 +49,7 @@ func (s *Store) publish(g *generation, a *applier, b *committedBatch) {
 	// The position is last, so that a reader that has waited for an index finds all of its effects.
 	s.position.Store(new(b.pos))
 
-	chans.Signal(s.upkeep.written)
+	wait.Signal(s.upkeep.written)
 	s.stager.dropRecords(b.pos.Index)
 	// A deterministic store has no goroutine that would continue an earlier pruning.
 	if a.compacted || s.opts.Deterministic {

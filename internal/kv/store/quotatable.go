@@ -12,7 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
-	"github.com/kvorum/kvorum/internal/util/varint"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 const (
@@ -62,7 +62,7 @@ func (q *Quota) encode() (b []byte) {
 }
 
 func decodeQuota(key, value []byte) (Quota, error) {
-	d := varint.Decoder{Rest: value}
+	d := wire.Decoder{Rest: value}
 	q := Quota{Prefix: string(key[len(metaQuota):])}
 	for _, field := range [...]*int64{&q.ID, &q.MaxKeys, &q.MaxBytes, &q.Keys, &q.Bytes} {
 		*field = int64(d.Uint())

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/util/uncached"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -135,7 +135,7 @@ func (s *scrubber) verifyAgain(g *generation, cause error) error {
 	if !isTable {
 		return cause // only a scrub verifies the other files
 	}
-	err := verifyTable(&uncached.Reader{FS: s.db.opts.FS}, path)
+	err := verifyTable(&disk.UncachedReader{FS: s.db.opts.FS}, path)
 	if _, live := findTable(s.db.opts, g.db, g.name, path); !live {
 		return nil // a compaction has replaced the table
 	}
@@ -147,7 +147,7 @@ func (s *scrubber) verifyAgain(g *generation, cause error) error {
 func (s *scrubber) verifyUnopened(cause error) error {
 	// The table that has failed comes first, so that a bad sector does not cost a scrub each time.
 	if path, isTable := failedTable(cause); isTable {
-		if err := verifyTable(&uncached.Reader{FS: s.db.opts.FS}, path); err != nil {
+		if err := verifyTable(&disk.UncachedReader{FS: s.db.opts.FS}, path); err != nil {
 			return err
 		}
 	}

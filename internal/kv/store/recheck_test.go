@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 func TestRecheckKeepsScrubbedCorruptionAfterAReadErrorHasPassed(t *testing.T) {
-	fs := disk.New(disk.Options{})
+	fs := simdisk.New(simdisk.Options{})
 	s := withVersions(t, tolerantOptions(fs), summaryLevel)
 	defer mustClose(t, s)
 	transfer(t, s, s) // empties the caches
@@ -25,13 +25,13 @@ func TestRecheckKeepsScrubbedCorruptionAfterAReadErrorHasPassed(t *testing.T) {
 	}
 
 	intactTable, _ := fileWith(t, fs, "b-current")
-	fs.SetHook(func(op disk.Op) error {
-		if op.Kind == disk.OpRead && strings.HasSuffix(op.Path, intactTable) {
-			return disk.ErrInput
+	fs.SetHook(func(op simdisk.Op) error {
+		if op.Kind == simdisk.OpRead && strings.HasSuffix(op.Path, intactTable) {
+			return simdisk.ErrInput
 		}
 		return nil
 	})
-	if _, err := s.Previous([]byte("b"), 0); !errors.Is(err, disk.ErrInput) {
+	if _, err := s.Previous([]byte("b"), 0); !errors.Is(err, simdisk.ErrInput) {
 		t.Fatalf("the read returned %v", err)
 	}
 	fs.SetHook(nil)

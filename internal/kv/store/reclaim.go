@@ -10,10 +10,10 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Operators defragment to erase a secret, so Reclaim must not succeed while any file has a pruned
@@ -44,9 +44,9 @@ func (p *pruner) Reclaim(ctx context.Context) error {
 	wasAbandoned := err != nil && ctx.Err() != nil
 	if wasAbandoned && !p.db.opts.Deterministic { // the pruning goroutine takes over
 		p.reclaimAbandoned.Store(true)
-		chans.Signal(p.due)
+		wait.Signal(p.due)
 	}
-	if diskspace.IsInsufficient(err) {
+	if disk.IsInsufficient(err) {
 		return fmt.Errorf("%w: free up disk space, and repeat the defragmentation", err)
 	}
 	return err

@@ -14,8 +14,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -115,7 +115,7 @@ type salvager struct {
 func newSalvager(from string, to Options) (*salvager, error) {
 	source := to
 	source.Dir = from
-	source.FS = durable.Rereading(to.FS) // a transient read error must not cost a block
+	source.FS = disk.Rereading(to.FS) // a transient read error must not cost a block
 	source.salvaging = true
 	s := &salvager{source: source.asReadOnly(), others: make(map[string]tableWrite)}
 	name, err := s.source.currentName()

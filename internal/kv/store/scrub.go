@@ -5,10 +5,9 @@ import (
 	"io/fs"
 	"slices"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
-	"github.com/kvorum/kvorum/internal/util/uncached"
 )
 
 // scrubber verifies the files of the current database, and updates its Damage.
@@ -20,9 +19,9 @@ type scrubber struct {
 // Scrub reads the files of the database from the disk and verifies their checksums. It reads files
 // instead of keys, because an iterator skips the blocks of deleted ranges, which a compaction may
 // still read. Corruption is returned as ErrDamaged and appears in Damage, but has no other effect.
-// pace is as in uncached.Reader.
+// pace is as in disk.UncachedReader.
 func (s *scrubber) Scrub(pace func(bytes int) error) error {
-	r := &uncached.Reader{FS: s.db.opts.FS, Pace: pace}
+	r := &disk.UncachedReader{FS: s.db.opts.FS, Pace: pace}
 	found, err := s.checkTables(func(path string) error { return verifyTable(r, path) })
 	if err != nil {
 		return err
@@ -59,14 +58,14 @@ func ScrubClosed(opts Options, pace func(bytes int) error) error {
 	if err := errors.Join(listErr, closeErr); err != nil {
 		return err
 	}
-	return verifyTables(&uncached.Reader{FS: opts.FS, Pace: pace}, sstables)
+	return verifyTables(&disk.UncachedReader{FS: opts.FS, Pace: pace}, sstables)
 }
 
 // CheckFiles is like Scrub, but only checks that neither a table nor CURRENT is missing. It
 // ignores other errors, which prove no loss. Scrub reads the same files, and reports them.
 func (s *scrubber) CheckFiles() error {
 	found, err := s.checkTables(func(path string) error {
-		_, statErr := durable.Rereading(s.db.opts.FS).Stat(path)
+		_, statErr := disk.Rereading(s.db.opts.FS).Stat(path)
 		if diskerr.IsLost(statErr) {
 			return corruptFile(path, statErr)
 		}
@@ -124,7 +123,7 @@ func (s *scrubber) liveTables() (*damage, []string, error) {
 }
 
 // scrubPointers verifies CURRENT and Pebble's manifest.
-func (s *scrubber) scrubPointers(r *uncached.Reader) error {
+func (s *scrubber) scrubPointers(r *disk.UncachedReader) error {
 	g, err := s.db.acquireOpen()
 	if err != nil {
 		return err

@@ -17,9 +17,9 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 )
 
 var spaceSeeds = flag.Uint64("space-seeds", testrun.Size[uint64](5, 100),
@@ -29,7 +29,7 @@ var spaceSeeds = flag.Uint64("space-seeds", testrun.Size[uint64](5, 100),
 type spaceRun struct {
 	t     *testing.T
 	rng   *rand.Rand
-	disk  *disk.FS
+	disk  *simdisk.FS
 	opts  Options
 	store *Store
 	want  string // the result of content
@@ -37,7 +37,7 @@ type spaceRun struct {
 
 // newSpaceRun returns a flushed store. With an index on disk, it has background work.
 func newSpaceRun(t *testing.T, seed uint64, indexBytes int64) *spaceRun {
-	r := &spaceRun{t: t, rng: rand.New(rand.NewPCG(seed, 2)), disk: disk.New(disk.Options{})}
+	r := &spaceRun{t: t, rng: rand.New(rand.NewPCG(seed, 2)), disk: simdisk.New(simdisk.Options{})}
 	r.opts = Options{
 		FS: r.disk, Dir: testDir, MemTableBytes: 1 << 20, BlockCacheBytes: 1 << 20,
 		IndexBytes: indexBytes, IndexBuildBytes: indexBytes,
@@ -97,7 +97,7 @@ func (r *spaceRun) usage() vfs.DiskUsage {
 // leaveFree shrinks the disk, and fails the test if a write then leaves less than minBytes.
 func (r *spaceRun) leaveFree(freeBytes, minBytes int64) {
 	r.disk.SetLimit(int64(r.usage().UsedBytes) + freeBytes)
-	r.disk.SetHook(func(op disk.Op) error {
+	r.disk.SetHook(func(op simdisk.Op) error {
 		if left := int64(r.usage().AvailBytes); op.Kind.Changes() && left < minBytes {
 			r.t.Errorf("a job has left %d of %d free bytes", left, freeBytes)
 			r.disk.SetLimit(0)
@@ -121,7 +121,7 @@ func (r *spaceRun) restart() {
 	r.store = mustOpen(r.t, r.opts)
 }
 
-// spaceJobs prepare a job, and return it. A job returns diskspace.ErrInsufficient unless it has
+// spaceJobs prepare a job, and return it. A job returns disk.ErrInsufficient unless it has
 // completed.
 var spaceJobs = []struct {
 	name       string
@@ -180,16 +180,16 @@ func TestJobsOnANearlyFullDisk(t *testing.T) {
 					r := newSpaceRun(t, seed, j.indexBytes)
 					job := j.prepare(r)
 					freeBytes := minFreeBytes + r.rng.Int64N(minFreeBytes<<(seed%5))
-					r.leaveFree(freeBytes, diskspace.MinReserveBytes/2)
+					r.leaveFree(freeBytes, disk.MinReserveBytes/2)
 					err := job()
-					if err != nil && !diskspace.IsInsufficient(err) {
+					if err != nil && !disk.IsInsufficient(err) {
 						t.Fatalf("seed %d: %v", seed, err)
 					}
 					t.Logf("seed %d, with %d bytes: %v", seed, freeBytes, err)
 					r.checkUsable()
 					r.restart()
 					r.checkUsable()
-					r.leaveFree(ampleBytes, diskspace.MinReserveBytes/2)
+					r.leaveFree(ampleBytes, disk.MinReserveBytes/2)
 					if err := job(); err != nil {
 						t.Errorf("seed %d, with enough space: %v", seed, err)
 					}
@@ -221,11 +221,11 @@ func TestAbandonedMergeFreesItsSpace(t *testing.T) {
 		for step, more := 0, true; more && err == nil; step++ {
 			if step == 5 {
 				mustFlush(t, r.store)
-				r.leaveFree(diskspace.MinReserveBytes+10<<10, 0)
+				r.leaveFree(disk.MinReserveBytes+10<<10, 0)
 			}
 			more, err = state.Purge(state.CompactRevision())
 		}
-		if after := indexBytes(); !diskspace.IsInsufficient(err) || after > before {
+		if after := indexBytes(); !disk.IsInsufficient(err) || after > before {
 			t.Errorf("got %v, and an index of %d bytes instead of %d", err, after, before)
 		}
 		r.disk.SetLimit(0)
@@ -238,7 +238,7 @@ func TestAbandonedMergeFreesItsSpace(t *testing.T) {
 // TestStartOnADiskThatAJobHasFilled leaves no byte free after a crash.
 func TestStartOnADiskThatAJobHasFilled(t *testing.T) {
 	for _, path := range []string{"db-000001/000999.sst", "db-000002/received-000001"} {
-		fs := disk.New(disk.Options{})
+		fs := simdisk.New(simdisk.Options{})
 		s := mustCreate(t, testOptions(fs))
 		mustApply(t, s, put("key", "value"))
 		mustFlush(t, s)

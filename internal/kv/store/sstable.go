@@ -17,10 +17,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
-	"github.com/kvorum/kvorum/internal/util/uncached"
 )
 
 const (
@@ -57,7 +56,7 @@ func tableOf(o Options, name string, t pebble.TableInfo) sstableInfo {
 }
 
 // verifyTables returns the first error of verifyTable.
-func verifyTables(r *uncached.Reader, sstables []sstableInfo) error {
+func verifyTables(r *disk.UncachedReader, sstables []sstableInfo) error {
 	for _, t := range sstables {
 		if err := verifyTable(r, t.path); err != nil {
 			return err
@@ -68,9 +67,9 @@ func verifyTables(r *uncached.Reader, sstables []sstableInfo) error {
 
 // verifyTable verifies every block of an SSTable. Pebble's ValidateBlockChecksums omits value
 // blocks, and decompresses all others.
-func verifyTable(r *uncached.Reader, path string) error {
+func verifyTable(r *disk.UncachedReader, path string) error {
 	r.Reset(path)
-	info, err := durable.Rereading(r.FS).Stat(path)
+	info, err := disk.Rereading(r.FS).Stat(path)
 	if err != nil && !diskerr.IsLost(err) {
 		return err // nothing is known about the file
 	}

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -42,7 +42,7 @@ type stager struct {
 func (s *stager) Stage(pos group.Position, from io.Reader) error {
 	return s.stage(pos, func(name string) (*mvcc.Collector, error) {
 		keys, err := s.receive(name, pos, from)
-		if diskspace.IsInsufficient(err) {
+		if disk.IsInsufficient(err) {
 			err = fmt.Errorf("failed to receive a snapshot: %w: free up disk space", err)
 		}
 		return keys, err
@@ -92,7 +92,7 @@ func (s *stager) receive(name string, pos group.Position, from io.Reader) (*mvcc
 	// The sender has rounded the size up to diskSizeUnit, so it may be that much too high.
 	// The space for anything beyond minBytes is checked as the data arrives.
 	minBytes := max(announcedBytes-diskSizeUnit, 0)
-	if err := diskspace.Check(s.db.opts.FS, s.db.opts.Dir, minBytes, 0); err != nil {
+	if err := disk.CheckSpace(s.db.opts.FS, s.db.opts.Dir, minBytes, 0); err != nil {
 		return nil, err
 	}
 	db, err := s.db.opts.createPebble(name)

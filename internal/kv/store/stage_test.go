@@ -15,7 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -104,12 +104,12 @@ func TestStageWithoutDiskSpace(t *testing.T) {
 	s := sampleStore(t)
 	defer mustClose(t, s)
 	pos, b := viewBytes(t, s)
-	fs := &tightFS{FS: vfs.NewMem(), avail: diskspace.MinReserveBytes - 1}
+	fs := &tightFS{FS: vfs.NewMem(), avail: disk.MinReserveBytes - 1}
 	to := mustCreate(t, testOptions(fs))
 	defer mustClose(t, to)
 	want := dump(t, to)
 	r := bytes.NewReader(b)
-	if err := to.Stage(pos, r); !diskspace.IsInsufficient(err) ||
+	if err := to.Stage(pos, r); !disk.IsInsufficient(err) ||
 		!strings.Contains(err.Error(), "free up disk space") {
 		t.Errorf("got %v", err)
 	}

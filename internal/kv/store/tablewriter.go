@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 const (
@@ -32,7 +32,7 @@ type tableWriter struct {
 	storeOpts  Options
 	dir        string
 	writerOpts sstable.WriterOptions
-	space      *diskspace.Job // fails a write before it fills the disk of the running member
+	space      *disk.Job // fails a write before it fills the disk of the running member
 
 	paths   []string        // of all tables so far, including current
 	current *sstable.Writer // nil between tables
@@ -44,7 +44,7 @@ func newTableWriter(o Options, dir string, format sstable.TableFormat) *tableWri
 	setBlockSize(&pebbleOpts)
 	pebbleOpts.EnsureDefaults()
 	return &tableWriter{
-		storeOpts: o, dir: dir, space: diskspace.NewJob(o.FS, dir),
+		storeOpts: o, dir: dir, space: disk.NewJob(o.FS, dir),
 		writerOpts: pebbleOpts.MakeWriterOptions(bottomLevel, format),
 	}
 }

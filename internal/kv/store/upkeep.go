@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -84,7 +84,7 @@ func (u *upkeep) copyChangedMetadata() {
 	err := u.CopyMetadata()
 	switch {
 	case errors.Is(err, ErrClosed):
-		chans.Signal(u.metadataChanged) // for copyMetadataAtClose
+		wait.Signal(u.metadataChanged) // for copyMetadataAtClose
 	case err != nil && !isDamage(err): // Options.OnDamage reports corruption
 		u.db.opts.Logger.Warn("failed to copy the database's metadata", "error", err)
 	}
@@ -130,7 +130,7 @@ func (u *upkeep) flushQuietStore() {
 	defer u.db.release(g)
 	// A failed flush stops the member, which could still serve from a full or deleted directory.
 	// If the free space is unknown, only the write of the metadata tests the directory.
-	disk, err := durable.DiskUsage(u.db.opts.FS, u.db.opts.Dir)
+	disk, err := disk.Usage(u.db.opts.FS, u.db.opts.Dir)
 	full := err == nil && disk.AvailBytes < u.db.opts.WriteBufferBytes
 	if full || g.damage.load().Err != nil {
 		return

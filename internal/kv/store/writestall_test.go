@@ -7,23 +7,23 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 // TestWriteStallEnds holds up compactions with a slow read until L0 is full. The stall must end
 // whether that read succeeds or fails.
 func TestWriteStallEnds(t *testing.T) {
-	for _, readErr := range []error{nil, disk.ErrInput} {
-		fs := disk.New(disk.Options{})
+	for _, readErr := range []error{nil, simdisk.ErrInput} {
+		fs := simdisk.New(simdisk.Options{})
 		opts := tolerantOptions(fs)
 		opts.Deterministic, opts.MemTableBytes = false, 256<<10
 		opts.Sleep = func(time.Duration) { <-time.After(time.Microsecond) }
 		s := mustCreate(t, opts)
 		slow, resume := context.WithCancel(t.Context())
 		defer resume()
-		fs.SetHook(func(op disk.Op) error {
-			if op.Kind != disk.OpRead {
+		fs.SetHook(func(op simdisk.Op) error {
+			if op.Kind != simdisk.OpRead {
 				return nil
 			}
 			<-slow.Done()
@@ -48,7 +48,7 @@ func TestWriteStallEnds(t *testing.T) {
 
 func TestWriteStallCountsTheTablesFromBeforeARestart(t *testing.T) {
 	const before = 10
-	fs := disk.New(disk.Options{})
+	fs := simdisk.New(simdisk.Options{})
 	opts := tolerantOptions(fs)
 	opts.Deterministic, opts.MemTableBytes = true, 256<<10 // without compactions
 	write := func(s *Store, flushes int) {

@@ -4,7 +4,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/kvorum/kvorum/internal/util/protofield"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // Numbers of the protobuf fields that are encoded by hand.
@@ -29,28 +29,28 @@ type encoding struct {
 // The result may refer to kv.Value.
 func encodePair(field protowire.Number, kv *mvccpb.KeyValue, deleted bool) (e encoding) {
 	numbers := [...]int64{kv.CreateRevision, kv.ModRevision, kv.Version}
-	size := protofield.BytesSize(kv.Key) + protofield.BytesSize(kv.Value) +
-		protofield.NumberSize(uint64(kv.Lease))
+	size := wire.BytesSize(kv.Key) + wire.BytesSize(kv.Value) +
+		wire.NumberSize(uint64(kv.Lease))
 	for _, n := range numbers {
-		size += protofield.NumberSize(uint64(n))
+		size += wire.NumberSize(uint64(n))
 	}
 	if len(kv.Value) >= minSharedBytes {
 		e.value = kv.Value
 	}
 	b := make([]byte, 0, 3+protowire.SizeBytes(size)-len(e.value))
 	if deleted {
-		b = protofield.AppendNumber(b, typeField, uint64(mvccpb.Event_DELETE))
+		b = wire.AppendNumber(b, typeField, uint64(mvccpb.Event_DELETE))
 	}
 	b = appendLength(b, field, size)
-	b = protofield.AppendBytes(b, keyField, kv.Key)
+	b = wire.AppendBytes(b, keyField, kv.Key)
 	for i, number := range [...]protowire.Number{createField, modField, versionField} {
-		b = protofield.AppendNumber(b, number, uint64(numbers[i]))
+		b = wire.AppendNumber(b, number, uint64(numbers[i]))
 	}
 	if len(kv.Value) > 0 {
 		b = append(appendLength(b, valueField, len(kv.Value)), kv.Value[len(e.value):]...)
 	}
 	e.split = len(b)
-	e.own = protofield.AppendNumber(b, leaseField, uint64(kv.Lease))
+	e.own = wire.AppendNumber(b, leaseField, uint64(kv.Lease))
 	return e
 }
 

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // roundDeliveries is the maximum number of deliveries in one round.
@@ -199,7 +199,7 @@ func (s *Stream) nextControl() (c control, ok bool) {
 		if s.control = s.control[1:]; len(s.control) == 0 {
 			s.control = nil // free the array, which may never be needed again
 		}
-		chans.Signal(s.notFull)
+		wait.Signal(s.notFull)
 		if !c.progress {
 			break
 		}

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/kvorum/kvorum/internal/util/budget"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // maxControl is the number of queued control responses and progress notifications at which Full
@@ -132,7 +132,7 @@ func (s *Stream) Full() bool {
 // NotFull returns a channel that is signaled when Full may have become false.
 func (s *Stream) NotFull() <-chan struct{} { return s.notFull }
 
-func (s *Stream) wake() { chans.Signal(s.wakeC) }
+func (s *Stream) wake() { wait.Signal(s.wakeC) }
 
 func (s *Stream) enqueue(c control) {
 	s.control = append(s.control, c)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -51,7 +51,7 @@ func (c *Cluster) BeginDownload(ctx context.Context) (*Download, error) {
 			c.member.Logger.Warn("delaying a snapshot download: too many are in progress",
 				"client", d.who.String())
 		}
-		if !retry.For(ctx, sampleInterval) {
+		if !wait.For(ctx, sampleInterval) {
 			return nil, fmt.Errorf("%w: %d snapshots are already being sent", ErrThrottled,
 				maxDownloads)
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/member/traffic"
 	"github.com/kvorum/kvorum/internal/util/budget"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Errors for writes that the memory budget cannot take. Such a write was not applied.
@@ -67,7 +67,7 @@ func (c *Cluster) awaitGrowth(ctx context.Context, t *Ticket) error {
 		return err
 	}
 	if c.writePressure() == Throttling {
-		if c.delayedWrites.Add(1); !retry.For(ctx, time.Duration(c.writeDelay.Load())) {
+		if c.delayedWrites.Add(1); !wait.For(ctx, time.Duration(c.writeDelay.Load())) {
 			return context.Cause(ctx)
 		}
 	}

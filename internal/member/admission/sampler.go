@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/util/budget"
-	"github.com/kvorum/kvorum/internal/util/ticker"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -27,7 +27,7 @@ func (c *Cluster) runMeter(ctx context.Context) {
 }
 
 func everySample(ctx context.Context, f func()) {
-	tick := ticker.New(sampleInterval)
+	tick := wait.NewTicker(sampleInterval)
 	defer tick.Stop()
 	for {
 		f()

@@ -8,8 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -46,7 +45,7 @@ func (c *Controller) runScheduler(ctx context.Context) {
 			}
 		}
 		began, before := time.Now(), cpuTime()
-		if !retry.For(ctx, tickInterval) {
+		if !wait.For(ctx, tickInterval) {
 			return
 		}
 		runtime.Gosched() // a timer's goroutine runs ahead of those that are already waiting
@@ -106,7 +105,7 @@ func (c *Cluster) scheduleLocked() {
 	if !c.isScheduled {
 		c.isScheduled = true
 		c.setScheduled(c, true)
-		chans.Signal(c.wake)
+		wait.Signal(c.wake)
 	}
 }
 
@@ -180,7 +179,7 @@ func (c *Controller) activeIDs(now time.Time) []uint64 {
 	ids := c.local.appendTo(make([]uint64, 0, 2*len(c.local)), now.Add(activeTime/2))
 	if countClients(ids) < 2 && now.Sub(c.queriedAt) >= peerInterval {
 		c.queriedAt = now
-		chans.Signal(c.queryPeers)
+		wait.Signal(c.queryPeers)
 	}
 	ids = c.remote.appendTo(c.local.appendTo(ids, now), now)
 	c.shared.Store(countClients(ids) > 1)

@@ -13,8 +13,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
 // stream is an output without rotation, such as standard output.
@@ -49,8 +49,8 @@ func (f *file) open() (err error) {
 	}
 	// Syncing the file persists neither its new name nor a rotation. The directory may be
 	// unreadable, which is no reason to lose records.
-	if path, named := durable.FollowLinks(f.path); named && f.info.Mode().IsRegular() {
-		_ = durable.SyncDir(vfs.Default, filepath.Dir(path))
+	if path, named := disk.FollowLinks(f.path); named && f.info.Mode().IsRegular() {
+		_ = disk.SyncDir(vfs.Default, filepath.Dir(path))
 	}
 	f.torn = false
 	if size := f.info.Size(); size > 0 && f.info.Mode().IsRegular() {
@@ -123,7 +123,7 @@ func (f *file) follow() (size int64, err error) {
 // descriptor is shared, because nothing would read a file next to it.
 func Beside(path, suffix string) string {
 	info, err := os.Stat(path)
-	if _, named := durable.FollowLinks(path); !named || err == nil && !info.Mode().IsRegular() {
+	if _, named := disk.FollowLinks(path); !named || err == nil && !info.Mode().IsRegular() {
 		return path
 	}
 	return path + "." + suffix
@@ -148,7 +148,7 @@ func (f *file) rotateOrGrow(size int64) error {
 // rotate renames the files, which overwrites the oldest. The next write creates a new file. If the
 // path is a link, its target is rotated.
 func (f *file) rotate() error {
-	path, ok := durable.FollowLinks(f.path)
+	path, ok := disk.FollowLinks(f.path)
 	if !ok {
 		return errDescriptor
 	}
@@ -191,7 +191,7 @@ func moveContent(from, to string) error {
 		return err
 	}
 	_, err = io.Copy(out, in)
-	err = errors.Join(err, out.Sync(), out.Close(), durable.SyncDir(vfs.Default, filepath.Dir(to)))
+	err = errors.Join(err, out.Sync(), out.Close(), disk.SyncDir(vfs.Default, filepath.Dir(to)))
 	if err == nil {
 		err = os.Truncate(from, 0)
 	}

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // ErrUnavailable is returned by Check while requests must be rejected.
@@ -153,7 +153,7 @@ func (l *Log) Record(e *Event) {
 		l.appendLocked(body)
 	}
 	l.mu.Unlock()
-	chans.Signal(l.wake)
+	wait.Signal(l.wake)
 	if first {
 		l.logger.Error("audit log buffer is full; dropping events until it can be written",
 			"path", l.cfg.Path)

@@ -72,15 +72,15 @@ func FuzzEvent(f *testing.F) {
 	})
 }
 
-// disk is a stream that can be full or stalled.
-type disk struct {
+// slowStream is a stream that can be full or stalled.
+type slowStream struct {
 	mu      sync.Mutex
 	data    []byte
 	full    bool
 	stalled chan struct{}
 }
 
-func (d *disk) Write(b []byte) (int, error) {
+func (d *slowStream) Write(b []byte) (int, error) {
 	<-d.stalled
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -98,7 +98,7 @@ func (d *disk) Write(b []byte) (int, error) {
 func TestFailureLeavesNoSilentGap(t *testing.T) {
 	for _, full := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			d := &disk{full: full, stalled: make(chan struct{})}
+			d := &slowStream{full: full, stalled: make(chan struct{})}
 			if full {
 				close(d.stalled)
 			}
@@ -152,7 +152,7 @@ func TestFailureLeavesNoSilentGap(t *testing.T) {
 func TestCloseReportsLostRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		d := &disk{stalled: make(chan struct{})}
+		d := &slowStream{stalled: make(chan struct{})}
 		l, _ := Open(Config{Stream: d}, "m", slog.New(slog.NewTextHandler(&out, nil)))
 		time.Sleep(stallTime)
 		if err := l.Check(); err != nil {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/util/dnscache"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/transport"
 )
@@ -109,7 +109,7 @@ func anyListens(ctx context.Context, members []store.Member, timeout time.Durati
 			if err != nil || u.Port() == "" {
 				continue // Unix socket
 			}
-			conn, err := dnscache.Dial(ctx, new(net.Dialer), "tcp", u.Host)
+			conn, err := netutil.Dial(ctx, new(net.Dialer), "tcp", u.Host)
 			if err == nil {
 				_ = conn.Close()
 				return true

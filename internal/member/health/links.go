@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/netprobe"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // This file derives the findings about the network. They are all warnings: if a link costs a member
@@ -58,7 +58,7 @@ func (s Store) checkClock(m Member) []Observation {
 		}
 		own, peers := differing(m), differing(peer)
 		if own > peers || (own == peers && m.ID > peer.ID) {
-			details = append(details, netprobe.DescribeOffset(offset)+" "+peer.label())
+			details = append(details, netutil.DescribeOffset(offset)+" "+peer.label())
 		}
 	}
 	return when(details != nil, ClockSkew, strings.Join(details, ", and "))

@@ -16,9 +16,8 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
-	"github.com/kvorum/kvorum/internal/util/chans"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/textutil"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -110,7 +109,7 @@ func (m *Monitor) Start(tasks *supervisor.Supervisor) {
 // Notify implements store.Options.OnDamage.
 func (m *Monitor) Notify() {
 	for _, due := range []chan struct{}{m.reportDue, m.repairDue, m.logRecheckDue} {
-		chans.Signal(due)
+		wait.Signal(due)
 	}
 }
 
@@ -188,7 +187,7 @@ func (m *Monitor) runReports(ctx context.Context) {
 				m.member.RecheckWatches()
 			}
 			m.handOver(ctx)
-			retry.For(ctx, m.cfg.ElectionTimeout/2)
+			wait.For(ctx, m.cfg.ElectionTimeout/2)
 		}
 		m.hasIntactPeer.Store(false)
 		m.progress.Store(nil)

@@ -15,8 +15,8 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/terminal"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -167,7 +167,7 @@ type pieceWriter struct {
 
 func (w *pieceWriter) Write(b []byte) (n int, err error) {
 	for piece := range slices.Chunk(b, pieceBytes) {
-		retry.For(w.stream.Context(), time.Until(w.next))
+		wait.For(w.stream.Context(), time.Until(w.next))
 		if rate := w.rate(); rate > 0 {
 			w.next = time.Now().Add(time.Duration(len(piece)) * time.Second / time.Duration(rate))
 		}

@@ -9,8 +9,8 @@ import (
 
 	"google.golang.org/grpc/status"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/textutil"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -31,7 +31,7 @@ var errNoSource = errors.New("no other member has supplied an intact copy")
 // runRepairs repairs the database whenever it is corrupt, if that is automatic.
 func (m *Monitor) runRepairs(ctx context.Context) {
 	for state := m.member.Store(); await(ctx, m.repairDue); {
-		backoff, logged := retry.Backoff{Min: m.cfg.ElectionTimeout / 4, Max: maxRepairBackoff}, ""
+		backoff, logged := wait.Backoff{Min: m.cfg.ElectionTimeout / 4, Max: maxRepairBackoff}, ""
 		var leaderless time.Time // the first of the consecutive samples without a leader
 		var failing time.Time    // the first failed repair of a database that cannot serve
 		report := m.cfg.Unrepairable

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
@@ -41,7 +41,7 @@ func Schedule(ctx context.Context, limit time.Duration, scrub func(context.Conte
 	if limit > 0 {
 		interval = min(interval, limit)
 	}
-	for pause := firstScrubDelay; retry.For(ctx, min(pause, interval)); {
+	for pause := firstScrubDelay; wait.For(ctx, min(pause, interval)); {
 		began := time.Now()
 		if pause = interval; scrub(ctx) != nil {
 			pause = max(recheckInterval, 10*time.Since(began))
@@ -91,7 +91,7 @@ func (m *Monitor) ScrubLog(pace func(int) error) error {
 // The next scrub can be a day away if a check before a stop has found them.
 func (m *Monitor) runLogRechecks(ctx context.Context) {
 	for await(ctx, m.logRecheckDue) {
-		for pause := firstScrubDelay; m.LogDamage() != nil && retry.For(ctx, pause); {
+		for pause := firstScrubDelay; m.LogDamage() != nil && wait.For(ctx, pause); {
 			began := time.Now()
 			p := &pacer{ctx: ctx, resumed: began}
 			scrubs.Add(1)
@@ -110,7 +110,7 @@ type pacer struct {
 }
 
 func (p *pacer) pace(bytes int) error {
-	retry.For(p.ctx, scrubPause(bytes, time.Since(p.resumed), scrubs.Load()))
+	wait.For(p.ctx, scrubPause(bytes, time.Since(p.resumed), scrubs.Load()))
 	p.resumed, p.readBytes = time.Now(), p.readBytes+int64(bytes)
 	return context.Cause(p.ctx)
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -139,7 +139,7 @@ func (l *Lessor) retryInTerm(ctx context.Context, f func() error) bool {
 		}
 		l.cfg.Logger.Warn("lease expiry is delayed because a Raft request failed; retrying",
 			"error", err)
-		if !retry.For(ctx, OrderRetry) {
+		if !wait.For(ctx, OrderRetry) {
 			return false
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // renewals batches the keep-alives that this member forwards to the leader. While one RPC is in
@@ -49,7 +49,7 @@ func (r *renewals) enqueue(id int64) (*renewalBatch, int) {
 	if n == 0 || len(r.queue[n-1].leases) == maxRenewals {
 		r.queue = append(r.queue, &renewalBatch{done: make(chan struct{})})
 		n++
-		chans.Signal(r.wake)
+		wait.Signal(r.wake)
 	}
 	b := r.queue[n-1]
 	b.leases = append(b.leases, &pb.LeaseCheckpoint{ID: id})
@@ -66,7 +66,7 @@ func (r *renewals) take() *renewalBatch {
 	b := r.queue[0]
 	r.queue[0] = nil
 	if r.queue = r.queue[1:]; len(r.queue) > 0 {
-		chans.Signal(r.wake)
+		wait.Signal(r.wake)
 	}
 	return b
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/engine"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -122,7 +122,7 @@ func (l *Member) MarkReady() {
 
 // ServedFor returns the time since the member became ready, or 0 if it is not.
 func (l *Member) ServedFor() time.Duration {
-	if chans.IsClosed(l.ready) {
+	if wait.IsClosed(l.ready) {
 		return time.Since(l.readyAt)
 	}
 	return 0
@@ -168,7 +168,7 @@ const restartAfterStall = 30 * time.Second
 // Healthy returns nil if this member can serve reads: from local state if serializable is set,
 // otherwise with a quorum.
 func (l *Member) Healthy(ctx context.Context, serializable bool) error {
-	if chans.IsClosed(l.Done()) {
+	if wait.IsClosed(l.Done()) {
 		return replica.ErrStopped
 	}
 	if stall := l.DatabaseStall(); stall >= restartAfterStall {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // ErrTimeout is the cause of a context that expired because of the request timeout.
@@ -136,7 +136,7 @@ func (l *Member) CheckReadable(serializable bool) error {
 // hasData reports whether the database holds a state of the cluster. That of a new member is empty
 // or incomplete, not merely stale.
 func (l *Member) hasData() bool {
-	if chans.IsClosed(l.ready) {
+	if wait.IsClosed(l.ready) {
 		return true
 	}
 	config := l.cfg.Store.Position().Config

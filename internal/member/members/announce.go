@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/kvorum/kvorum/internal/member/integrity"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -37,7 +37,7 @@ func (s *Service) AnnouncePeerURLs(ctx context.Context, urls []string) bool {
 				"against another member: kvorum member update "+s.Local.ID().String()+
 				" --peer-urls "+strings.Join(urls, ","), "error", err)
 		}
-		if !retry.For(ctx, s.Local.ElectionTimeout()) {
+		if !wait.For(ctx, s.Local.ElectionTimeout()) {
 			return false
 		}
 	}

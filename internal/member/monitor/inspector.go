@@ -10,8 +10,8 @@ import (
 	"github.com/kvorum/kvorum/internal/member/peerrpc"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -79,7 +79,7 @@ func (in *Inspector) Describe() health.Member {
 	if in.Machine.Setup != nil {
 		m.Setup = new(*in.Machine.Setup)
 	}
-	if !chans.IsClosed(in.Local.Ready()) {
+	if !wait.IsClosed(in.Local.Ready()) {
 		m.Starting = true
 	}
 	for _, row := range table.Rows {

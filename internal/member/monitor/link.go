@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/member/health"
-	"github.com/kvorum/kvorum/internal/util/netprobe"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
@@ -35,7 +35,7 @@ type linkSample struct {
 	responded bool
 	pinged    time.Time
 	// probe ended at probed.
-	probe  netprobe.Result
+	probe  netutil.ProbeResult
 	probed time.Time
 }
 
@@ -49,7 +49,7 @@ func (l *link) needsProbe(c connection, now time.Time) bool {
 	elapsed := now.Sub(l.last.probed)
 	// Round removes the monotonic reading, so the two differ if the clock has been set.
 	clockStep := now.Round(0).Sub(l.last.probed.Round(0)) - elapsed
-	return elapsed >= probeInterval || clockStep.Abs() > netprobe.MaxClockSkew ||
+	return elapsed >= probeInterval || clockStep.Abs() > netutil.MaxClockSkew ||
 		// Lost packets break the stream, which then reconnects without an error.
 		c != l.last.connection || !c.active ||
 		!l.failingSince.IsZero() || l.problem != health.Link{}
@@ -57,11 +57,11 @@ func (l *link) needsProbe(c connection, now time.Time) bool {
 
 // record evaluates a probe.
 func (l *link) record(s linkSample) {
-	if s.probe.Outcome != netprobe.ConnectFailed || s.connection != l.last.connection {
+	if s.probe.Outcome != netutil.ConnectFailed || s.connection != l.last.connection {
 		l.failingSince = time.Time{} // the peer may have restarted between two probes
 	}
 	// A reported skew stays until the clocks may agree, so that one near the limit does not flap.
-	skewLimit := netprobe.MaxClockSkew
+	skewLimit := netutil.MaxClockSkew
 	if l.problem.ClockOffset != 0 {
 		skewLimit = 0
 	}
@@ -73,7 +73,7 @@ func (l *link) record(s linkSample) {
 	if s.probe.Clock.Exceeds(skewLimit) {
 		l.problem.ClockOffset = s.probe.Clock.Estimate
 	}
-	if s.probe.Outcome == netprobe.ConnectFailed && l.failingSince.IsZero() {
+	if s.probe.Outcome == netutil.ConnectFailed && l.failingSince.IsZero() {
 		l.failingSince = s.probed
 	}
 }
@@ -83,7 +83,7 @@ func (l *link) fault(s linkSample) health.Code {
 	// has shown between two failures that it is running.
 	pinged := s.pinged.Sub(l.failingSince) > pingTransit && s.probed.Sub(s.pinged) < pingMaxAge
 	switch {
-	case s.probe.Outcome == netprobe.LargePacketsLost:
+	case s.probe.Outcome == netutil.LargePacketsLost:
 		return health.LargePacketsLost
 	case l.failingSince.IsZero(), !pinged && !s.responded:
 		return ""

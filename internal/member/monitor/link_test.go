@@ -9,7 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/health"
-	"github.com/kvorum/kvorum/internal/util/netprobe"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -48,11 +48,11 @@ func TestLinkFault(t *testing.T) {
 			}
 			switch {
 			case has("f"):
-				s.probe = netprobe.Result{Outcome: netprobe.ConnectFailed, Err: errors.New("x")}
+				s.probe = netutil.ProbeResult{Outcome: netutil.ConnectFailed, Err: errors.New("x")}
 			case has("l"):
-				s.probe = netprobe.Result{Outcome: netprobe.LargePacketsLost}
+				s.probe = netutil.ProbeResult{Outcome: netutil.LargePacketsLost}
 			default:
-				s.probe = netprobe.Result{Outcome: netprobe.Passed}
+				s.probe = netutil.ProbeResult{Outcome: netutil.Passed}
 			}
 			l.record(s)
 		}
@@ -66,7 +66,7 @@ func TestLinkFault(t *testing.T) {
 func TestLastPingOfAPeerIsNoEvidence(t *testing.T) {
 	var l link
 	now := time.Now()
-	refused := netprobe.Result{Outcome: netprobe.ConnectFailed, Err: errors.New("refused")}
+	refused := netutil.ProbeResult{Outcome: netutil.ConnectFailed, Err: errors.New("refused")}
 	l.record(linkSample{probe: refused, probed: now})
 	l.record(linkSample{
 		probe: refused, probed: now.Add(pingInterval), pinged: now.Add(100 * time.Millisecond),
@@ -83,7 +83,7 @@ func TestWorkingLinkIsRarelyProbed(t *testing.T) {
 		t.Error("a new link is not probed")
 	}
 	l.record(linkSample{
-		connection: working, probed: now, probe: netprobe.Result{Outcome: netprobe.Passed},
+		connection: working, probed: now, probe: netutil.ProbeResult{Outcome: netutil.Passed},
 	})
 	soon := now.Add(pingInterval)
 	if l.needsProbe(working, soon) || !l.needsProbe(working, now.Add(probeInterval)) {
@@ -100,10 +100,10 @@ func TestClockSkewDoesNotFlap(t *testing.T) {
 		offset   time.Duration
 		reported bool
 	}{{1400, false}, {1600, true}, {900, true}, {400, false}, {900, false}, {-1600, true}} {
-		clock := netprobe.ClockOffset{
+		clock := netutil.ClockOffset{
 			Estimate: c.offset * time.Millisecond, Uncertainty: time.Second / 2,
 		}
-		l.record(linkSample{probe: netprobe.Result{Outcome: netprobe.Passed, Clock: clock}})
+		l.record(linkSample{probe: netutil.ProbeResult{Outcome: netutil.Passed, Clock: clock}})
 		if (l.problem.ClockOffset != 0) != c.reported {
 			t.Errorf("sample %d: %+v", i, l.problem)
 		}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/quorum"
-	"github.com/kvorum/kvorum/internal/util/chans"
-	"github.com/kvorum/kvorum/internal/util/netprobe"
+	"github.com/kvorum/kvorum/internal/util/netutil"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -141,7 +141,7 @@ type survey struct {
 func (n *Network) Survey(ctx context.Context) LossyLinks {
 	n.mu.Lock()
 	s := n.survey
-	if s == nil || (chans.IsClosed(s.done) && time.Since(s.ended) > surveyMaxAge) {
+	if s == nil || (wait.IsClosed(s.done) && time.Since(s.ended) > surveyMaxAge) {
 		s = &survey{done: make(chan struct{})}
 		n.survey = s
 		started := n.tasks.TryGo(func(ctx context.Context) {
@@ -196,7 +196,7 @@ func (n *Network) findLossyPeers(ctx context.Context) []string {
 			continue
 		}
 		wait.Go(func() {
-			if n.Prober.Probe(ctx, m.PeerURLs...).Outcome == netprobe.LargePacketsLost {
+			if n.Prober.Probe(ctx, m.PeerURLs...).Outcome == netutil.LargePacketsLost {
 				lossy[i] = m.Name
 			}
 		})

@@ -19,7 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/member/peerrpc"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
-	"github.com/kvorum/kvorum/internal/util/netprobe"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -36,7 +36,7 @@ const (
 type Network struct {
 	*Sources
 	Reports *peerrpc.Reports
-	Prober  netprobe.Prober
+	Prober  netutil.Prober
 	// Enabled starts the periodic pings and probes.
 	Enabled bool
 	// RootSurvey calls Survey on the root's member. Only a logical cluster needs it.

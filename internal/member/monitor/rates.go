@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/member/health"
-	"github.com/kvorum/kvorum/internal/util/ticker"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -74,7 +74,7 @@ func (r *rates) now() RateView {
 
 // runSamples samples the counters once a second until ctx is done.
 func (s *Meter) runSamples(ctx context.Context) {
-	tick := ticker.New(rateInterval)
+	tick := wait.NewTicker(rateInterval)
 	defer tick.Stop()
 	for {
 		n := s.Store.Counts()

@@ -15,7 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -135,7 +135,7 @@ func (in *Inspector) checkDisk() {
 	}
 	// Only the root reports low space. The database can grow to its quota, and a snapshot from
 	// the leader takes the same amount again.
-	if usage, err := durable.DiskUsage(in.FS, in.DataDir); err == nil && !in.Local.IsLogical() {
+	if usage, err := disk.Usage(in.FS, in.DataDir); err == nil && !in.Local.IsLogical() {
 		need := cmp.Or(2*max(in.Quota(), 0), minFreeBytes) - in.Store.PhysicalBytes()
 		if free := int64(usage.AvailBytes); free < need {
 			found = append(found, health.Observation{Code: health.DiskLow, Detail: fmt.Sprintf(

@@ -20,7 +20,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/member/peerrpc"
 	"github.com/kvorum/kvorum/internal/raft/engine"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -361,7 +361,7 @@ func (s *Service) diskView(n Measurements) DiskView {
 		SizeBytes: n.SizeBytes, QuotaBytes: max(n.QuotaBytes, 0), StateBytes: n.PhysicalBytes,
 		LogBytes: n.LogBytes, SyncMillis: float64(s.Meter.syncs.record(0).Microseconds()) / 1000,
 	}
-	if usage, err := durable.DiskUsage(s.FS, s.DataDir); err == nil {
+	if usage, err := disk.Usage(s.FS, s.DataDir); err == nil {
 		d.FreeBytes, d.TotalBytes = usage.AvailBytes, usage.TotalBytes
 	}
 	return d

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // cleanupTimeout is the longest outage that a cleanup outlasts.
@@ -35,7 +35,7 @@ func (p *Pipeline) Cleanup(undo func(context.Context) error) <-chan struct{} {
 func repeatCleanup(ctx context.Context, undo func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
 	defer cancel()
-	backoff := retry.Backoff{Min: 5 * time.Millisecond, Max: time.Second, Jitter: true}
+	backoff := wait.Backoff{Min: 5 * time.Millisecond, Max: time.Second, Jitter: true}
 	for {
 		err := undo(ctx)
 		if err == nil || errors.Is(err, ErrRequestTooLarge) || errors.Is(err, ErrTooManyOps) ||

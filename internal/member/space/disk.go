@@ -14,9 +14,9 @@ import (
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/member/peerrpc"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
-	"github.com/kvorum/kvorum/internal/util/chans"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/terminal"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // ErrDiskFull is returned for a write that adds data while the disk of the member, of the leader,
@@ -73,8 +73,8 @@ type Disk struct {
 // sample is the result of one measurement. It is immutable.
 type sample struct {
 	at  time.Time
-	own diskspace.Headroom
-	// quorumGrantBytes is what a quorum of the voters can store, or diskspace.Unlimited if no
+	own disk.Headroom
+	// quorumGrantBytes is what a quorum of the voters can store, or disk.Unlimited if no
 	// voter of that quorum is short of space.
 	quorumGrantBytes int64
 	// yields is set if the member must stop once its disk is full; see mustYield.
@@ -86,15 +86,15 @@ type sample struct {
 }
 
 // unknownDisk stands for a disk whose free space cannot be measured. It is far enough below
-// diskspace.Unlimited for sums not to overflow.
-var unknownDisk = diskspace.Headroom{FreeBytes: diskspace.Unlimited / 4}
+// disk.Unlimited for sums not to overflow.
+var unknownDisk = disk.Headroom{FreeBytes: disk.Unlimited / 4}
 
 // NewDisk returns a Disk that has not started.
 func NewDisk() *Disk {
 	d := &Disk{sampleDue: make(chan struct{}, 1), reclaimDue: make(chan struct{}, 1)}
-	d.limitBytes.Store(diskspace.Unlimited)
+	d.limitBytes.Store(disk.Unlimited)
 	d.latest.Store(&sample{
-		own: unknownDisk, quorumGrantBytes: diskspace.Unlimited, replaced: make(chan struct{}),
+		own: unknownDisk, quorumGrantBytes: disk.Unlimited, replaced: make(chan struct{}),
 	})
 	return d
 }
@@ -110,7 +110,7 @@ func (d *Disk) Start(tasks *supervisor.Supervisor, cfg DiskConfig) {
 }
 
 // Wrote must be called whenever the member has written to its Raft log. It does not block.
-func (d *Disk) Wrote() { chans.Signal(d.sampleDue) }
+func (d *Disk) Wrote() { wait.Signal(d.sampleDue) }
 
 // AwaitSpace delays the retry of a flush or a write to the Raft log that has found the disk full.
 // It lets the write fail while the member starts or stops, because neither may take forever,
@@ -125,7 +125,7 @@ func (d *Disk) AwaitSpace(cause error) (mustRetry bool) {
 			"error", cause)
 	}
 	d.failedAt.Store(new(time.Now()))
-	chans.Signal(d.sampleDue)
+	wait.Signal(d.sampleDue)
 	select {
 	case <-time.After(writeRetryInterval):
 		return true
@@ -154,7 +154,7 @@ func (d *Disk) TryReserve(sizeBytes int64) bool {
 func (d *Disk) Reserve(ctx context.Context, sizeBytes int64) error {
 	for {
 		last := d.latest.Load()
-		chans.Signal(d.sampleDue)
+		wait.Signal(d.sampleDue)
 		select {
 		case <-last.replaced:
 		case <-ctx.Done():
@@ -194,7 +194,7 @@ func (d *Disk) IsShort() bool { return d.latest.Load().own.IsShort() }
 
 // IsQuorumShort reports whether every quorum has a member whose disk is short of space.
 func (d *Disk) IsQuorumShort() bool {
-	return d.latest.Load().quorumGrantBytes != diskspace.Unlimited
+	return d.latest.Load().quorumGrantBytes != disk.Unlimited
 }
 
 // Observe reports whether the member's own disk limits its writes.
@@ -215,7 +215,7 @@ func (d *Disk) Observe() []health.Observation {
 // recentSample wakes the sampler of an idle member. The wait is short, because the disk may hang.
 func (d *Disk) recentSample() *sample {
 	if last := d.latest.Load(); time.Since(last.at) > 2*quietInterval {
-		chans.Signal(d.sampleDue)
+		wait.Signal(d.sampleDue)
 		select {
 		case <-last.replaced:
 		case <-time.After(sampleInterval):

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -59,7 +59,7 @@ func (p *peerDisks) grants() map[group.MemberID]int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	maps.DeleteFunc(p.short, func(_ group.MemberID, a announcement) bool {
-		return a.grantBytes == diskspace.Unlimited || time.Since(a.at) > announcementTTL
+		return a.grantBytes == disk.Unlimited || time.Since(a.at) > announcementTTL
 	})
 	grants := make(map[group.MemberID]int64)
 	for id, a := range p.short {
@@ -83,18 +83,18 @@ func (d *Disk) receiveAnnouncement(query []byte) (any, error) {
 	}
 	if _, isMember := d.cfg.Local.MemberTable().Lookup(group.MemberID(id)); isMember {
 		d.peers.set(group.MemberID(id), max(grantBytes, 0))
-		chans.Signal(d.sampleDue)
+		wait.Signal(d.sampleDue)
 	}
 	return struct{}{}, nil
 }
 
 // announce sends the member's grant while it is short of space, and once when that has ended. A
 // lost or reordered announcement is corrected by the next one, or expires.
-func (s *sampler) announce(own diskspace.Headroom) {
-	last, next := s.announced, announcement{diskspace.Unlimited, time.Now()}
+func (s *sampler) announce(own disk.Headroom) {
+	last, next := s.announced, announcement{disk.Unlimited, time.Now()}
 	if own.IsShort() {
 		next.grantBytes = own.GrantBytes()
-	} else if last.at.IsZero() || last.grantBytes == diskspace.Unlimited {
+	} else if last.at.IsZero() || last.grantBytes == disk.Unlimited {
 		return
 	}
 	// An announcement causes a sample on the peer, so announcing every sample would never end.
@@ -115,20 +115,20 @@ func (s *sampler) announce(own diskspace.Headroom) {
 	}
 }
 
-// clusterGrants returns what a quorum and the leader can store. Each is diskspace.Unlimited unless
+// clusterGrants returns what a quorum and the leader can store. Each is disk.Unlimited unless
 // a shortage limits it.
-func (s *sampler) clusterGrants(own diskspace.Headroom) (quorumBytes, leaderBytes int64) {
+func (s *sampler) clusterGrants(own disk.Headroom) (quorumBytes, leaderBytes int64) {
 	self := s.cfg.Local
 	grants := s.peers.grants()
 	if own.IsShort() {
 		grants[self.ID()] = own.GrantBytes()
 	}
 	if len(grants) == 0 || self.Replica() == nil {
-		return diskspace.Unlimited, diskspace.Unlimited
+		return disk.Unlimited, disk.Unlimited
 	}
 	leaderBytes, isLeaderShort := grants[self.Leadership().Leader]
 	if !isLeaderShort {
-		leaderBytes = diskspace.Unlimited
+		leaderBytes = disk.Unlimited
 	}
 	isUp := func(id group.MemberID) bool { return id == self.ID() || self.Connected(id) }
 	return quorumGrant(self.MemberTable().Config, grants, isUp), leaderBytes
@@ -157,7 +157,7 @@ func quorumGrant(
 	slices.SortFunc(short, func(a, b group.MemberID) int {
 		return cmp.Compare(grants[b], grants[a])
 	})
-	grantBytes := int64(diskspace.Unlimited)
+	grantBytes := int64(disk.Unlimited)
 	for _, id := range short {
 		if config.IsQuorum(holders...) {
 			break
@@ -172,7 +172,7 @@ func quorumGrant(
 // replaces only a voter that is unreachable, so this member must not stay up with a full disk.
 func (s *sampler) mustYield(now *sample) bool {
 	self := s.cfg.Local
-	if !now.own.IsShort() || now.quorumGrantBytes != diskspace.Unlimited || self.Replica() == nil {
+	if !now.own.IsShort() || now.quorumGrantBytes != disk.Unlimited || self.Replica() == nil {
 		return false
 	}
 	config, short := self.MemberTable().Config, s.peers.grants()
@@ -195,7 +195,7 @@ func (s *sampler) avoidLeading(member *replica.Member, now *sample) {
 	}
 	// Equal disks become short at almost the same time, and a transfer would not help.
 	isUrgent := now.own.IsFull() || time.Since(s.shortSince) >= transferDelay
-	isMinority := now.quorumGrantBytes == diskspace.Unlimited
+	isMinority := now.quorumGrantBytes == disk.Unlimited
 	if !isUrgent || !isMinority || member.Leadership().Role != replica.Leader ||
 		time.Since(s.lastTransfer) < transferInterval {
 		return

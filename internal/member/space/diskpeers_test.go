@@ -3,13 +3,13 @@ package space
 import (
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 func TestOnlyAQuorumThatIsShortOfSpaceLimitsWrites(t *testing.T) {
 	type grants = map[group.MemberID]int64
-	const unlimited = diskspace.Unlimited
+	const unlimited = disk.Unlimited
 	for name, c := range map[string]struct {
 		short    grants
 		down     group.MemberID
@@ -37,7 +37,7 @@ func TestWitnessStandsInForOneFullDisk(t *testing.T) {
 	config := group.Configuration{Voters: []group.MemberID{1, 2}, Witness: 3}
 	isUp := func(group.MemberID) bool { return true }
 	got := quorumGrant(config, map[group.MemberID]int64{2: 0}, isUp)
-	if got != diskspace.Unlimited {
+	if got != disk.Unlimited {
 		t.Errorf("one full disk limits writes to %d", got)
 	}
 	if got := quorumGrant(config, map[group.MemberID]int64{1: 0, 2: 0}, isUp); got != 0 {

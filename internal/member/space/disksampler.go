@@ -6,10 +6,8 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/member/supervisor"
-	"github.com/kvorum/kvorum/internal/util/chans"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
-	"github.com/kvorum/kvorum/internal/util/durable"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -43,7 +41,7 @@ type sampler struct {
 // idle member causes no wakeups.
 func (s *sampler) runSampler(ctx context.Context) {
 	s.stopping.Store(new(ctx.Done()))
-	for retry.For(ctx, sampleInterval) {
+	for wait.For(ctx, sampleInterval) {
 		select {
 		case <-s.sampleDue:
 		case <-time.After(quietInterval):
@@ -74,7 +72,7 @@ func (s *sampler) step() {
 	releasedBytes := s.releasedBytes.Load()
 	state, log := s.measure()
 	if state.NeedsReclaim() {
-		chans.Signal(s.reclaimDue)
+		wait.Signal(s.reclaimDue)
 	}
 	last := s.latest.Load()
 	next := &sample{at: time.Now(), own: state, replaced: make(chan struct{})}
@@ -104,9 +102,9 @@ func (s *sampler) step() {
 }
 
 // measure returns the disks of the database and of the Raft log, which are often the same.
-func (s *sampler) measure() (state, log diskspace.Headroom) {
+func (s *sampler) measure() (state, log disk.Headroom) {
 	state, log = s.measureDir(s.cfg.StateDir()), s.measureDir(s.cfg.LogDir())
-	isSameDisk := diskspace.IsSameDisk(state.FreeBytes, log.FreeBytes)
+	isSameDisk := disk.IsSameDisk(state.FreeBytes, log.FreeBytes)
 	if s.hasFailedRecently() {
 		state.FreeBytes = 0
 	}
@@ -121,13 +119,13 @@ func (s *sampler) measure() (state, log diskspace.Headroom) {
 	return state, log
 }
 
-func (s *sampler) measureDir(dir string) diskspace.Headroom {
-	usage, err := durable.DiskUsage(s.cfg.FS, dir)
+func (s *sampler) measureDir(dir string) disk.Headroom {
+	usage, err := disk.Usage(s.cfg.FS, dir)
 	if err != nil {
 		return unknownDisk
 	}
-	const maxBytes = diskspace.Unlimited / 4 // some network file systems report 8 EiB
-	return diskspace.Headroom{
+	const maxBytes = disk.Unlimited / 4 // some network file systems report 8 EiB
+	return disk.Headroom{
 		FreeBytes: int64(min(usage.AvailBytes, maxBytes)),
 		UsedBytes: int64(min(usage.UsedBytes, maxBytes)),
 	}
@@ -142,7 +140,7 @@ func (s *sampler) limitAppends(member *replica.Member, now *sample) {
 	isNeeded := now.quorumGrantBytes == 0
 	if !own.IsShort() || isNeeded || now.yields {
 		s.hasUsedGrace = false
-		member.LimitAppends(diskspace.Unlimited)
+		member.LimitAppends(disk.Unlimited)
 		return
 	}
 	spareBytes := max(own.FreeBytes-own.ReserveBytes(), 0)
@@ -177,6 +175,6 @@ func (d *Disk) runReclaimer(ctx context.Context) {
 		}
 		// The store logs a merge that does not fit, and the next sample causes a retry.
 		_ = d.cfg.Store.FreeSpace(ctx, d.latest.Load().own.IsFull())
-		retry.For(ctx, reclaimPause)
+		wait.For(ctx, reclaimPause)
 	}
 }

@@ -6,7 +6,7 @@
 // all members sample revisions, so that a new leader knows which revisions are old enough.
 //
 // A Disk keeps the member's writes within the free disk space, by the thresholds of
-// diskspace.Headroom. It has these goroutines:
+// disk.Headroom. It has these goroutines:
 //
 //	runSampler    measures the disk and sets all limits; sleeps while the member is idle
 //	runReclaimer  frees the space of compacted revisions

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/raft/leadertask"
-	"github.com/kvorum/kvorum/internal/util/ticker"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -94,10 +94,10 @@ func (s *Supervisor) GoWhileLeader(task Task) {
 }
 
 // GoEvery runs a task after each interval until the member stops. Runs do not overlap. The
-// members of a process run theirs at the same time; see package ticker.
+// members of a process run theirs at the same time; see package wait.
 func (s *Supervisor) GoEvery(interval time.Duration, task Task) {
 	s.Go(func(ctx context.Context) {
-		tick := ticker.New(interval)
+		tick := wait.NewTicker(interval)
 		defer tick.Stop()
 		for {
 			select {

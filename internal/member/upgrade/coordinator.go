@@ -10,7 +10,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/member/request"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Interval is how often the leader polls the members' versions, as in etcd.
@@ -59,7 +59,7 @@ func (c *Coordinator) monitorVersions(ctx context.Context) {
 		c.RaiseClusterVersion(ctx)
 		c.RaiseFeatureLevel(ctx)
 		c.Migration.Settle(ctx)
-		if !retry.For(ctx, Interval) {
+		if !wait.For(ctx, Interval) {
 			return
 		}
 	}

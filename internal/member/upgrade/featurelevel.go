@@ -8,7 +8,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/monitor"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -27,7 +27,7 @@ const levelRetryInterval = 20 * time.Millisecond
 func (c *Coordinator) DecideFirstLevel(ctx context.Context) {
 	giveUp := time.Now().Add(monitor.ViewTimeout)
 	for !c.RaiseFeatureLevel(ctx) && time.Now().Before(giveUp) {
-		if !retry.For(ctx, levelRetryInterval) {
+		if !wait.For(ctx, levelRetryInterval) {
 			return
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/node"
-	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -75,7 +75,7 @@ func (s *builder) addExpect() error {
 			bootstrap.MaxExpect)
 	}
 	own, err := url.Parse(s.Server.InitialCluster[s.Server.Name][0])
-	if err != nil || address.IsSocket(own) {
+	if err != nil || netutil.IsSocket(own) {
 		return usage.Errorf("--discover requires a peer URL with a host and port, but this "+
 			"member has %s: set one with --initial-advertise-peer-urls", own)
 	}
@@ -115,11 +115,11 @@ func (s *builder) addJoin() error {
 		if !strings.Contains(text, "://") {
 			text = "http://" + text
 		}
-		urls, err := address.ParseURLs(text)
+		urls, err := netutil.ParseURLs(text)
 		if err != nil {
 			return usage.Errorf("--join: %w", err)
 		}
-		j.At = append(j.At, address.Strings(urls)...)
+		j.At = append(j.At, netutil.URLStrings(urls)...)
 	}
 	switch {
 	case len(j.At) == 0 && f.Text("join") != "":

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/kvorum/kvorum/internal/node"
-	"github.com/kvorum/kvorum/internal/util/workdir"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // Embedded converts the flags of a member that runs inside another program. It reads no environment
@@ -32,7 +32,7 @@ func Embedded(dataDir string, arguments []string) (*node.Config, []Notice, error
 			"specify a file", a.Path)
 	}
 	if a := cfg.Server.Audit; a != nil {
-		a.Path = workdir.Resolve(a.Path) // each rotation opens it again
+		a.Path = disk.Resolve(a.Path) // each rotation opens it again
 	}
 	cfg.Clients, cfg.Peers, cfg.HTTP.Embedded = nil, nil, true
 	cfg.Server.PeerURLsInferred = false

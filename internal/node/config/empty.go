@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -44,7 +44,7 @@ func (s *builder) requiresValue(name string) bool {
 	if strings.HasPrefix(name, "peer-") {
 		tls, urls = s.PeerTLS.Options, s.Peers
 	}
-	secure := slices.ContainsFunc(urls, address.Secure)
+	secure := slices.ContainsFunc(urls, netutil.Secure)
 	switch strings.TrimPrefix(strings.TrimPrefix(name, "peer-"), "client-") {
 	case "archive", "audit-log", "auto-compaction-retention", "config-file", "console-read-only",
 		"hold-upgrade", "host-whitelist", "max-leases", "shared-crl-file", "strict-auth",

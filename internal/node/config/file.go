@@ -14,7 +14,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/kvorum/kvorum/internal/util/origin"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
@@ -355,7 +355,7 @@ func (s *settings) setNode(name, as string, node *yaml.Node) error {
 	if text == "" && f.Default != "" && f.Kind != List && f.Kind != URLs {
 		return nil
 	}
-	if text == "" && f.Default == origin.Any { // only an explicit * allows all
+	if text == "" && f.Default == netutil.AnyOrigin { // only an explicit * allows all
 		return nil
 	}
 	switch f.Kind {

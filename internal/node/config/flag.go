@@ -10,8 +10,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/node"
-	"github.com/kvorum/kvorum/internal/util/address"
-	"github.com/kvorum/kvorum/internal/util/origin"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // Kind is the type of a flag's value.
@@ -177,11 +176,11 @@ func (f *Flag) check(text string) error {
 		}
 	case URLs:
 		if f.Name == "cors" {
-			_, err := origin.ParseList(text)
+			_, err := netutil.ParseOrigins(text)
 			return err
 		}
 		if text != "" && text != "*" {
-			_, err := address.ParseURLs(text)
+			_, err := netutil.ParseURLs(text)
 			return err
 		}
 	case Gates:

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/address"
 	"github.com/kvorum/kvorum/internal/util/bounded"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 const (
@@ -296,7 +296,7 @@ func (c *Config) Duration(name string) time.Duration {
 
 // List returns the nonempty elements of a comma-separated flag.
 func (c *Config) List(name string) []string {
-	return address.Split(c.Text(name))
+	return netutil.SplitAddress(c.Text(name))
 }
 
 // Gate reports whether a feature gate is enabled.
@@ -428,7 +428,7 @@ func (s *settings) set(name, as, text string, from source) error {
 		return fmt.Errorf("invalid value %q for %s: %w", text, as, err)
 	}
 	// Commas alone are what remains of a list of unset variables.
-	if len(address.Split(text)) == 0 && (from != fromFile || text != "") {
+	if len(netutil.SplitAddress(text)) == 0 && (from != fromFile || text != "") {
 		s.noteEmpty(name, as)
 	}
 	old := s.find(name)

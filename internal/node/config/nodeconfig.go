@@ -23,7 +23,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
 	"github.com/kvorum/kvorum/internal/telemetry/tracing"
-	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -282,7 +282,7 @@ func (s *builder) addURLs() error {
 			}
 			continue
 		}
-		urls, err := address.ParseURLs(text)
+		urls, err := netutil.ParseURLs(text)
 		if err != nil {
 			return usage.Errorf("--%s: %w", l.flag, err)
 		}
@@ -432,30 +432,30 @@ func (s *builder) advertisedClients() ([]string, error) {
 
 // advertised parses a flag that holds advertised URLs.
 func (s *builder) advertised(flag string) ([]string, error) {
-	urls, err := address.ParseURLs(s.flags.Text(flag))
+	urls, err := netutil.ParseURLs(s.flags.Text(flag))
 	if err != nil {
 		return nil, usage.Errorf("--%s: %w", flag, err)
 	}
 	for _, u := range urls {
-		if !address.IsSocket(u) && u.Hostname() == "" {
+		if !netutil.IsSocket(u) && u.Hostname() == "" {
 			return nil, usage.Errorf("--%s: invalid URL %q: the host is missing", flag, u)
 		}
 	}
-	return address.Strings(urls), nil
+	return netutil.URLStrings(urls), nil
 }
 
 // asAdvertised returns the listen URLs for use as advertised URLs. It fails for a wildcard address,
 // to which other machines cannot connect.
 func (s *builder) asAdvertised(flag string, listen []*url.URL) ([]string, error) {
 	for _, u := range listen {
-		if host := u.Hostname(); !address.IsSocket(u) &&
+		if host := u.Hostname(); !netutil.IsSocket(u) &&
 			(host == "" || net.ParseIP(host).IsUnspecified()) {
 			return nil,
 				usage.Errorf("--%s is required, because other machines cannot connect to %s: set "+
 					"it to this machine's address", flag, u)
 		}
 	}
-	return address.Strings(listen), nil
+	return netutil.URLStrings(listen), nil
 }
 
 // ownPeerURLs returns this member's advertised peer URLs, without consulting --initial-cluster.
@@ -550,7 +550,7 @@ func (s *builder) initialCluster() (map[string][]string, error) {
 			", "))
 	}
 	if !f.Given("initial-advertise-peer-urls") {
-		s.Server.ListenPeerURLs = address.Strings(s.Peers)
+		s.Server.ListenPeerURLs = netutil.URLStrings(s.Peers)
 		listens, err := s.asAdvertised("initial-advertise-peer-urls", s.Peers)
 		if !s.started && err == nil && len(own) > len(listens) {
 			return nil,
@@ -591,7 +591,7 @@ func (s *builder) listedMembers() (map[string][]string, error) {
 		return nil, nil
 	}
 	joins := s.flags.Text("join") != ""
-	members, err := address.ParseCluster(s.flags.Text("initial-cluster"))
+	members, err := netutil.ParseCluster(s.flags.Text("initial-cluster"))
 	switch {
 	case err != nil && (s.started || joins):
 		s.flags.Warn("ignoring an invalid --initial-cluster; this member does not need it",
@@ -625,11 +625,11 @@ func Describe(f *Config, s *node.Config) []any {
 		"election-timeout",
 		(time.Duration(s.Server.ElectionTicks) * s.Server.TickInterval).String(),
 		"initial-advertise-peer-urls", s.Server.InitialCluster[s.Server.Name],
-		"listen-peer-urls", address.Strings(s.Peers),
+		"listen-peer-urls", netutil.URLStrings(s.Peers),
 		"advertise-client-urls", s.Server.AdvertiseClientURLs,
-		"listen-client-urls", address.Strings(s.Clients),
-		"listen-client-http-urls", address.Strings(s.HTTPClients),
-		"listen-metrics-urls", address.Strings(s.Metrics),
+		"listen-client-urls", netutil.URLStrings(s.Clients),
+		"listen-client-http-urls", netutil.URLStrings(s.HTTPClients),
+		"listen-metrics-urls", netutil.URLStrings(s.Metrics),
 		"initial-cluster", clusterText(s.Server.InitialCluster),
 		"initial-cluster-state", f.Text("initial-cluster-state"),
 		"initial-cluster-token", s.Server.InitialClusterToken,

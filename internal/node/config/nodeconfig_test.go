@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/node"
-	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -127,8 +127,8 @@ func TestServeFlagsOfACluster(t *testing.T) {
 	}) {
 		t.Errorf("peers of b: %v", got)
 	}
-	if !slices.Equal(address.Strings(s.Clients), []string{"http://0.0.0.0:1", "http://10.0.0.2:2"}) ||
-		!slices.Equal(address.Strings(s.REST), []string{"http://127.0.0.1:5"}) {
+	if !slices.Equal(netutil.URLStrings(s.Clients), []string{"http://0.0.0.0:1", "http://10.0.0.2:2"}) ||
+		!slices.Equal(netutil.URLStrings(s.REST), []string{"http://127.0.0.1:5"}) {
 		t.Errorf("addresses %v and %v", s.Clients, s.REST)
 	}
 	if s.Server.TickInterval != 50*time.Millisecond || s.Server.ElectionTicks != 10 {

@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/node"
-	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -72,7 +72,7 @@ func (s *builder) checkTLS() error {
 // checkCertificate validates the options, and checks that every TLS listen URL has a certificate.
 func (p tlsPort) checkCertificate() error {
 	urls := slices.Concat(p.urls, p.metrics)
-	i := slices.IndexFunc(urls, address.Secure)
+	i := slices.IndexFunc(urls, netutil.Secure)
 	checked := p.Options
 	if i < 0 { // without a TLS listener, etcd checks only ciphers and versions
 		checked = tlsconfig.Options{
@@ -113,7 +113,7 @@ func (p tlsPort) restriction() string {
 // accept any name that one of the system's CAs has signed.
 func (p tlsPort) checkTrustedCA() error {
 	flag := p.restriction()
-	hasTLS := slices.ContainsFunc(slices.Concat(p.urls, p.metrics), address.Secure)
+	hasTLS := slices.ContainsFunc(slices.Concat(p.urls, p.metrics), netutil.Secure)
 	if flag == "" || !hasTLS || p.Options.TrustedCAFile != "" {
 		return nil
 	}
@@ -123,7 +123,7 @@ func (p tlsPort) checkTrustedCA() error {
 
 // checkPlaintext rejects a restriction on a port without TLS, which would admit every caller.
 func (s *builder) checkPlaintext(p tlsPort) error {
-	if slices.ContainsFunc(p.urls, address.Secure) {
+	if slices.ContainsFunc(p.urls, netutil.Secure) {
 		return nil
 	}
 	started := node.Started(vfs.Default, s.Server.DataDir)
@@ -153,12 +153,12 @@ func (s *builder) checkUnusedCertificate(p tlsPort) error {
 	} else if !p.Auto {
 		return nil
 	}
-	if slices.ContainsFunc(p.urls, address.Secure) {
+	if slices.ContainsFunc(p.urls, netutil.Secure) {
 		return nil
 	}
 	problem := fmt.Sprintf("%s traffic is not encrypted despite --%s, because no %[1]s URL uses "+
 		"TLS: use https in --%[3]s", p.kind, flag, "listen-"+p.kind+"-urls")
-	isUsed := s.dialsTLS(p) || slices.ContainsFunc(p.metrics, address.Secure)
+	isUsed := s.dialsTLS(p) || slices.ContainsFunc(p.metrics, netutil.Secure)
 	if isUsed || node.Started(vfs.Default, s.Server.DataDir) {
 		s.flags.Warn(problem)
 		return nil

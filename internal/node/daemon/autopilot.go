@@ -17,9 +17,8 @@ import (
 	"github.com/kvorum/kvorum/internal/member/handshake"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/agent"
-	"github.com/kvorum/kvorum/internal/util/chans"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // damageVariable passes the reason for a repair to the program that restartForRepair executes.
@@ -64,11 +63,11 @@ func runMembers(ctx context.Context, cfg node.Config, opened chan<- *node.Node) 
 			probes.member.Store(nil)
 			cause = n.Err()
 		}
-		served := n != nil && chans.IsClosed(n.Ready())
+		served := n != nil && wait.IsClosed(n.Ready())
 		if served && cfg.Entry.AutoJoin && errors.Is(cause, member.ErrRemoved) {
 			cfg.Server.Logger.Info("delaying the exit, because a restart would add this member "+
 				"to the cluster again", "delay", removedExitDelay)
-			retry.For(ctx, removedExitDelay)
+			wait.For(ctx, removedExitDelay)
 		}
 		// A member that is rejected as removed before it is ready may run on an old copy of its
 		// directory. In a StatefulSet, it rejoins after the restart of its container.

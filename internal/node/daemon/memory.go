@@ -16,7 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/raft/sizing"
 	"github.com/kvorum/kvorum/internal/util/budget"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // memoryManager tunes the Go runtime of a process that runs only one member. Except for used and
@@ -153,7 +153,7 @@ func (m *memoryManager) run(
 		now := readHeapUse()
 		release := now.shouldRelease(m.last, past[slot])
 		if m.update(now) {
-			chans.Signal(collect)
+			wait.Signal(collect)
 		}
 		if release && m.early.goal == 0 && time.Since(lastRelease) >= memoryHorizon {
 			if member != nil {

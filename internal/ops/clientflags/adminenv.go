@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster"
-	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -49,7 +49,7 @@ func OtherCluster(dir string) (variable, endpoints string) {
 		variable = EtcdctlEnv
 	}
 	local := devcluster.Endpoints(dir)
-	for _, endpoint := range address.Split(os.Getenv(variable)) {
+	for _, endpoint := range netutil.SplitAddress(os.Getenv(variable)) {
 		host, port, _ := net.SplitHostPort(path.Base(endpoint))
 		if host == "localhost" {
 			host = "127.0.0.1"

@@ -11,7 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/ops/devcluster"
-	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/spf13/cobra"
@@ -212,7 +212,7 @@ func flagOrEnv(flag, name string) string {
 func (f *Flags) List() []string {
 	for _, text := range []string{f.Endpoints, os.Getenv(EndpointsEnv), os.Getenv(EtcdctlEnv)} {
 		if text != "" {
-			return address.Split(text)
+			return netutil.SplitAddress(text)
 		}
 	}
 	if urls := devcluster.Endpoints(devcluster.DefaultDir); urls != nil {

@@ -16,9 +16,9 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -188,7 +188,7 @@ func (w Waiter) poll(
 ) error {
 	line := terminal.NewProgress(w.Out)
 	defer line.End()
-	backoff := retry.Backoff{Min: firstPoll, Max: maxPoll}
+	backoff := wait.Backoff{Min: firstPoll, Max: maxPoll}
 	for printed := time.Now(); ; {
 		request, cancel := context.WithTimeout(ctx, w.Timeout)
 		resp, err := w.Client.ClusterList(request,

@@ -17,8 +17,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/util/bounded"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -200,7 +200,7 @@ func (l *layout) write(dir string) error {
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	return durable.Rename(vfs.Default, temporary, filepath.Join(dir, layoutFile))
+	return disk.Rename(vfs.Default, temporary, filepath.Join(dir, layoutFile))
 }
 
 // openLayout returns the layout of the cluster in dir, and creates one if there is none. prepareDir

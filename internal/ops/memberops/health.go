@@ -23,8 +23,8 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/textutil"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -73,7 +73,7 @@ func (c Checker) Check(ctx context.Context) (*Assessment, error) {
 	giveUp := time.Now().Add(min(settleTimeout, c.Timeout*3/4))
 	r, err := c.checkOnce(ctx)
 	for err == nil && health.Settling(r.Facts, r.Findings) && time.Now().Before(giveUp) &&
-		retry.For(ctx, settleInterval) {
+		wait.For(ctx, settleInterval) {
 		if next, nextErr := c.checkOnce(ctx); ctx.Err() == nil {
 			r, err = next, nextErr
 		}

@@ -7,16 +7,16 @@ import (
 	"strings"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // PeerURLs parses a comma-separated list of peer URLs.
 func PeerURLs(text string) ([]string, error) {
-	urls, err := address.ParseURLs(text)
+	urls, err := netutil.ParseURLs(text)
 	if err != nil {
 		return nil, err
 	}
-	return address.Strings(urls), nil
+	return netutil.URLStrings(urls), nil
 }
 
 // StartCommands holds the command lines that start a new member. The client URL is a placeholder.

@@ -6,4 +6,6 @@
 // transaction checks that its keys still have the planned revisions, so a concurrent write is never
 // overwritten. A plan is atomic only if it fits in one transaction. A larger plan is checked
 // against the quotas, the permissions and the request limits before its first write.
+//
+// Package subtree deletes the keys that a load test has written.
 package subtree

@@ -6,7 +6,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/raft/history"
-	"github.com/kvorum/kvorum/internal/raft/journal"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -26,7 +25,7 @@ func (m *Member) History() *history.Tracker { return m.history }
 type stampingEnvironment struct {
 	Environment
 	history *history.Tracker
-	journal *journal.Journal
+	journal *Journal
 }
 
 func (e stampingEnvironment) Send(to group.MemberID, messages []*raftpb.Message) {

@@ -8,7 +8,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/raft/history"
-	"github.com/kvorum/kvorum/internal/raft/journal"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -32,7 +31,7 @@ type Member struct {
 	stall applyStall
 
 	// Journal records the events that replica.Member.Events returns.
-	Journal *journal.Journal
+	Journal *Journal
 
 	// Inbox feeds the loop, Appends the log writer, and Applies the applier.
 	Inbox   *Mailbox[Item]
@@ -107,7 +106,7 @@ func New(cfg Config) (*Member, error) {
 	tracker := history.NewTracker(history.Config{
 		Self: cfg.ID, History: own, Save: cfg.SaveHistory, Now: cfg.Now, Logger: cfg.Logger,
 	})
-	events := journal.New(journal.Config{
+	events := NewJournal(JournalConfig{
 		Self: cfg.ID, Last: own.Last(), Status: protocol.Status, ElectionTicks: cfg.ElectionTicks,
 		Now: cfg.Now,
 	})

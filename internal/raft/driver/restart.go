@@ -6,7 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/raft/history"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -56,7 +56,7 @@ func (m *Member) LastAtStart() group.Index { return m.restart.last.Index }
 // signalReplayed closes the channel of Replayed when that is due, and then makes a sole voter
 // campaign. Only New and the loop may call it.
 func (m *Member) signalReplayed() {
-	if chans.IsClosed(m.restart.replayed) {
+	if wait.IsClosed(m.restart.replayed) {
 		return
 	}
 	pos := m.applier.Position()

@@ -10,7 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/varint"
+	"github.com/kvorum/kvorum/internal/util/wire"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -56,7 +56,7 @@ func Decode(b []byte) (h History, err error) {
 		crc32.Checksum(b[:n], castagnoli) != binary.BigEndian.Uint32(b[n:]) {
 		return h, fmt.Errorf("%w history: unknown version or wrong checksum", group.ErrMalformed)
 	}
-	d := varint.Decoder{Rest: b[1:n]}
+	d := wire.Decoder{Rest: b[1:n]}
 	h.Boot, h.Committed = d.Uint(), group.Index(d.Uint())
 	var e Epoch
 	for range d.Count(MaxEpochs) {

@@ -14,7 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -207,7 +207,7 @@ func TestRecover(t *testing.T) {
 		}
 	}
 	stale := of(11, e{2, 2, 9, 7}, e{3, 10, 11, 8}) // as a killed member leaves it
-	if err := durable.Replace(fs, "log/"+File, bytes.NewReader(stale.Encode())); err != nil {
+	if err := disk.Replace(fs, "log/"+File, bytes.NewReader(stale.Encode())); err != nil {
 		t.Fatal(err)
 	}
 	want := of(18, e{2, 2, 9, 7}, e{3, 10, 20, 8}, e{5, 21, 30, 0})
@@ -227,7 +227,7 @@ func TestRecoverShortLogs(t *testing.T) {
 		}
 		batch := raftlog.Batch{Entries: entries(2, 1, uint64(len(want.Epochs)))}
 		err = errors.Join(log.Append(batch),
-			durable.Replace(fs, "log/"+File, bytes.NewReader(History{}.Encode())))
+			disk.Replace(fs, "log/"+File, bytes.NewReader(History{}.Encode())))
 		running, err1 := Recover(log, 0, nil)
 		stopped, err2 := ReadStopped(fs, "log")
 		if err := errors.Join(err, err1, err2, log.Close()); err != nil ||
@@ -259,7 +259,7 @@ func TestReadStoppedAfterSnapshot(t *testing.T) {
 		if err := errors.Join(
 			log.Append(raftlog.Batch{Entries: append(entries(2, 16, 17), entries(3, 18, 20)...)}),
 			log.Append(raftlog.Batch{Snapshot: &c.snapshot}), log.Close(),
-			durable.Replace(fs, "log/"+File, bytes.NewReader(History{}.Encode())),
+			disk.Replace(fs, "log/"+File, bytes.NewReader(History{}.Encode())),
 		); err != nil {
 			t.Fatal(err)
 		}

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -56,7 +56,7 @@ func (c Checker) Check(
 	for _, id := range voters {
 		pings.Go(func() {
 			for c.Ping(ctx, id) != nil {
-				if !retry.For(ctx, pollInterval) {
+				if !wait.For(ctx, pollInterval) {
 					return
 				}
 			}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -53,7 +53,7 @@ func (d Dir) checkSpace(ctx context.Context) (estimateBytes int64, err error) {
 		base, log, _ = c.SizeOf(archive.Point{}) // the restore reports both errors
 	}
 	estimateBytes = base + 2*log
-	if err := diskspace.Check(d.FS, d.FS.PathDir(d.Path), estimateBytes, 0); err != nil {
+	if err := disk.CheckSpace(d.FS, d.FS.PathDir(d.Path), estimateBytes, 0); err != nil {
 		return 0, fmt.Errorf("failed to start a restore test: %w: free up disk space", err)
 	}
 	return estimateBytes, nil

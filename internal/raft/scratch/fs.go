@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // spaceCheckBytes is the number of bytes written between checks of free space.
@@ -142,7 +142,7 @@ func (s *FS) checkSpace(bytes int) {
 // CheckReserve fails the test if it has reached the disk space that is reserved for the member.
 func (s *FS) CheckReserve() {
 	writtenBytes := max(s.estimateBytes, s.writtenBytes.Load())
-	if err := diskspace.Check(s.FS, s.dir, 0, writtenBytes); err != nil {
+	if err := disk.CheckSpace(s.FS, s.dir, 0, writtenBytes); err != nil {
 		s.Fail(err)
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -48,14 +48,14 @@ func (d Dir) ReadPointer(name string) ([]byte, error) {
 
 // WritePointer replaces a pointer file, atomically and durably.
 func (d Dir) WritePointer(name string, content []byte) error {
-	return durable.Replace(d.FS, d.Join(name), bytes.NewReader(content))
+	return disk.Replace(d.FS, d.Join(name), bytes.NewReader(content))
 }
 
 // Stage discards any staged snapshot, calls create to write the named database, and then writes
 // pointer to STAGED. create must leave the database durable. If it fails, its files are removed.
 func (d Dir) Stage(name string, pointer []byte, create func() error) error {
 	// STAGED goes first, so that it never names an incomplete database.
-	staged, err := durable.Exists(d.FS, d.Join(StagedFile))
+	staged, err := disk.Exists(d.FS, d.Join(StagedFile))
 	if err == nil && staged {
 		err = d.Unstage()
 	}
@@ -76,7 +76,7 @@ func (d Dir) Unstage() error {
 	if err := d.FS.Remove(d.Join(StagedFile)); err != nil {
 		return err
 	}
-	return durable.SyncDir(d.FS, d.Path)
+	return disk.SyncDir(d.FS, d.Path)
 }
 
 // RemoveObsolete removes the entries of the directory for which obsolete returns true.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/raft/quorum"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -71,7 +71,7 @@ func (c *Controller) Change(ctx context.Context, a Action, location string) (Set
 	defer c.unlock()
 	for {
 		s, err := c.changeOnce(ctx, a, location)
-		if !lostRace(err) || !retry.For(ctx, retryInterval) {
+		if !lostRace(err) || !wait.For(ctx, retryInterval) {
 			return s, err
 		}
 	}

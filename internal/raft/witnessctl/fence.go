@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -127,7 +127,7 @@ func invalidate(ctx context.Context, store group.WitnessStore, id, by group.Memb
 		}
 		err = store.Swap(ctx, version, record.Invalidated(by).Encode())
 		if !errors.Is(err, group.ErrWitnessConflict) || attempt == fenceAttempts ||
-			!retry.For(ctx, retryInterval) {
+			!wait.For(ctx, retryInterval) {
 			return err
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -19,12 +19,12 @@ const (
 
 // Run keeps the Raft configuration in line with the Setting until ctx is done.
 func (c *Controller) Run(ctx context.Context) {
-	backoff := retry.Backoff{Min: 2 * pollInterval, Max: maxBackoff}
+	backoff := wait.Backoff{Min: 2 * pollInterval, Max: maxBackoff}
 	warned := false
-	for wait := pollInterval; retry.For(ctx, wait); {
-		wait = pollInterval
+	for pause := pollInterval; wait.For(ctx, pause); {
+		pause = pollInterval
 		if _, err := c.reconcile(ctx); err != nil {
-			wait = backoff.Next()
+			pause = backoff.Next()
 		} else {
 			backoff.Reset()
 		}
@@ -45,7 +45,7 @@ func (c *Controller) Settle(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	for {
-		if again, _ := c.reconcile(ctx); !again || !retry.For(ctx, retryInterval) {
+		if again, _ := c.reconcile(ctx); !again || !wait.For(ctx, retryInterval) {
 			return
 		}
 	}

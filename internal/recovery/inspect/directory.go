@@ -13,7 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -51,7 +51,7 @@ func OpenAs(path string, id datadir.Identity) (*Directory, error) {
 		return nil, fmt.Errorf("data directory %s: %w", path, err)
 	}
 	// One failed read must not be reported as corruption.
-	d := &Directory{Path: path, recorded: id, fs: durable.Rereading(vfs.Default), lock: lock}
+	d := &Directory{Path: path, recorded: id, fs: disk.Rereading(vfs.Default), lock: lock}
 	_ = d.FindLog("") // Log returns the error, and the database is readable without the log
 	d.isHost = d.detectHost()
 	return d, nil

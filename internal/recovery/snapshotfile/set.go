@@ -12,8 +12,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/feature/logical"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -33,7 +33,7 @@ func ClusterFile(dir string, e *logical.Entry) string {
 
 // IsSet reports whether path is a directory of snapshots.
 func IsSet(path string) bool {
-	_, err := durable.Rereading(vfs.Default).Stat(RootFile(path))
+	_, err := disk.Rereading(vfs.Default).Stat(RootFile(path))
 	return err == nil
 }
 
@@ -64,12 +64,12 @@ func CreateSet(dir string, fill func(temp string) error) error {
 	if err := os.Mkdir(temp, 0o700); err != nil {
 		return fmt.Errorf("cannot create %s: %w", dir, errors.Unwrap(err))
 	}
-	err := durable.MakeDir(vfs.Default, filepath.Join(temp, datadir.ClustersDir))
+	err := disk.MakeDir(vfs.Default, filepath.Join(temp, datadir.ClustersDir))
 	if err == nil {
 		err = fill(temp)
 	}
 	if err == nil {
-		err = durable.Rename(vfs.Default, temp, dir)
+		err = disk.Rename(vfs.Default, temp, dir)
 	}
 	return errors.Join(err, os.RemoveAll(temp))
 }

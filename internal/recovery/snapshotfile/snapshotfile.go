@@ -16,8 +16,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -111,7 +111,7 @@ func replace(path string, write func(*os.File) error) (kept *Kept, _ error) {
 	if err != nil {
 		return nil, errors.Join(err, os.Remove(part))
 	}
-	if err := durable.SyncDir(vfs.Default, filepath.Dir(path)); err != nil {
+	if err := disk.SyncDir(vfs.Default, filepath.Dir(path)); err != nil {
 		return kept, err
 	}
 	if kept != nil {
@@ -208,7 +208,7 @@ func checkFreeSpace(path string, needBytes int64) error {
 	if path == StandardStream {
 		return nil
 	}
-	disk, err := durable.DiskUsage(vfs.Default, filepath.Dir(path))
+	disk, err := disk.Usage(vfs.Default, filepath.Dir(path))
 	if err != nil || uint64(needBytes) <= disk.AvailBytes {
 		return nil // if the free space is unknown, the write reports a full disk
 	}

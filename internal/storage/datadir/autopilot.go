@@ -3,7 +3,7 @@ package datadir
 import (
 	"strings"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // AutopilotFile marks a data directory whose cluster has autopilot. The replicated state shows that
@@ -16,5 +16,5 @@ func (d *Dir) MarkAutopilot() error {
 	if d.fs.PathBase(path) == unfinishedDir {
 		path = d.fs.PathDir(path)
 	}
-	return durable.Replace(d.fs, d.fs.PathJoin(path, AutopilotFile), strings.NewReader(""))
+	return disk.Replace(d.fs, d.fs.PathJoin(path, AutopilotFile), strings.NewReader(""))
 }

@@ -10,9 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
-	"github.com/kvorum/kvorum/internal/util/uncached"
 )
 
 // Copy creates a data directory at to, in the flat layout, with the data of the stopped member at
@@ -34,7 +33,7 @@ func Copy(fs vfs.FS, from, walDir, to string) error {
 // CopyReadable is like Copy, but omits files that are lost, and fills unreadable pages with zeros.
 // id is the result of LockPair.
 func CopyReadable(fs vfs.FS, id Identity, from, to string) error {
-	fs = durable.Rereading(fs)
+	fs = disk.Rereading(fs)
 	// The first attempt omits nothing, so that a brief outage loses no file.
 	if err := (copier{fs: fs}).member(id, from, to); !diskerr.IsLost(err) || !absent(fs, to) {
 		return err
@@ -76,7 +75,7 @@ func (c copier) tree(from, to string) error {
 	if err != nil {
 		return c.sourceError(err)
 	}
-	if err := durable.MakeDir(fs, to); err != nil {
+	if err := disk.MakeDir(fs, to); err != nil {
 		return err
 	}
 	for _, name := range names {
@@ -97,7 +96,7 @@ func (c copier) tree(from, to string) error {
 			return err
 		}
 	}
-	return durable.SyncDir(fs, to)
+	return disk.SyncDir(fs, to)
 }
 
 func isTable(name string) bool {
@@ -112,11 +111,11 @@ func (c copier) file(from, to string) error {
 	defer source.Close()
 	var content io.Reader = source
 	if c.tolerant {
-		if content, err = uncached.Readable(source); err != nil {
+		if content, err = disk.Readable(source); err != nil {
 			return err
 		}
 	}
-	return durable.Replace(c.fs, to, bufio.NewReader(content))
+	return disk.Replace(c.fs, to, bufio.NewReader(content))
 }
 
 // sourceError returns nil if the copy continues without a source that has failed with err.
@@ -150,7 +149,7 @@ func (d *Dir) ClearMarks(id Identity) error {
 	// The new identity file must have the owner of the old one.
 	chownLike(d.fs, d.join(identityFile), d.home, lockFile)
 	defer chownLike(d.fs, d.join(lockFile), d.home, identityFile, tokenCopyFile)
-	err := errors.Join(d.fs.RemoveAll(d.copyPath()), durable.SyncDir(d.fs, d.LogPath()),
+	err := errors.Join(d.fs.RemoveAll(d.copyPath()), disk.SyncDir(d.fs, d.LogPath()),
 		d.Write(id))
 	if err != nil || id.LogDir == "" {
 		return err

@@ -12,8 +12,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/raft/statedir"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
@@ -159,7 +159,7 @@ func OpenDamaged(fs vfs.FS, path, walDir string) (*Dir, error) {
 	d := locate(fs, path)
 	err := d.layoutErr
 	if err == nil {
-		err = durable.MakeDir(fs, d.home)
+		err = disk.MakeDir(fs, d.home)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("data directory %s: %w (%w)", path, ErrUnusable, err)

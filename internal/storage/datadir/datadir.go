@@ -10,8 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -37,7 +37,7 @@ var (
 // Names of the files and subdirectories in a data directory.
 const (
 	identityFile = "IDENTITY"
-	identityNew  = identityFile + durable.NewSuffix
+	identityNew  = identityFile + disk.NewSuffix
 	lockFile     = "LOCK"
 	logDir       = "log"
 	stateDir     = "state"
@@ -78,7 +78,7 @@ func Open(fs vfs.FS, path string) (*Dir, error) { return locate(fs, path).open()
 // as empty unless it has a Raft log or a database.
 func (d *Dir) open(known ...string) (*Dir, error) {
 	fs, path := d.fs, d.path
-	if err := cmp.Or(d.layoutErr, durable.MakeDir(fs, path)); err != nil {
+	if err := cmp.Or(d.layoutErr, disk.MakeDir(fs, path)); err != nil {
 		return nil, unusable("data directory "+path, err, makeWritable)
 	}
 	hasIdentity, err := exists(fs, d.join(identityFile))

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // ErrCopy is returned for a copy of the data directory of a member that is running elsewhere.
@@ -20,13 +20,13 @@ const copyMarker = "COPY"
 // original is briefly down, and the copy would then take its place (invariant R64).
 // remedy, if not empty, replaces the general advice in the error.
 func (d *Dir) MarkCopy(address, remedy string) error {
-	err := durable.Replace(d.fs, d.copyPath(), strings.NewReader(address+"\n"))
+	err := disk.Replace(d.fs, d.copyPath(), strings.NewReader(address+"\n"))
 	return errors.Join(d.copyError("the same member is running at "+address, remedy), err)
 }
 
 // CheckNotCopy returns an error that wraps ErrCopy if MarkCopy has been called.
 func (d *Dir) CheckNotCopy(remedy string) error {
-	marked, err := durable.Exists(d.fs, d.copyPath())
+	marked, err := disk.Exists(d.fs, d.copyPath())
 	if marked {
 		return d.copyError("an earlier start found the same member running at another address",
 			remedy)

@@ -8,8 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
 // unfinishedDir marks a directory that an import has started to fill.
@@ -138,7 +138,7 @@ func Clear(fs vfs.FS, path string) error { return flat(fs, path).clear(path) }
 // clear durably deletes the contents of a directory, except for ignored files. It keeps the
 // directory itself, which may be a mount point.
 func (d *Dir) clear(path string) error {
-	if exists, err := durable.Exists(d.fs, path); !exists {
+	if exists, err := disk.Exists(d.fs, path); !exists {
 		return err
 	}
 	names, err := d.fs.List(path)
@@ -153,5 +153,5 @@ func (d *Dir) clear(path string) error {
 			return fmt.Errorf("failed to clear %s: %w", path, err)
 		}
 	}
-	return durable.SyncDir(d.fs, path)
+	return disk.SyncDir(d.fs, path)
 }

@@ -9,8 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
 // The guard is a set of placeholder files that prevents etcd and its tools from using a directory
@@ -57,10 +57,10 @@ func createIfAbsent(fs vfs.FS, path, text string) error {
 	if found, err := exists(fs, path); found || err != nil {
 		return err
 	}
-	if err := durable.MakeDir(fs, fs.PathDir(path)); err != nil {
+	if err := disk.MakeDir(fs, fs.PathDir(path)); err != nil {
 		return err
 	}
-	return durable.Replace(fs, path, strings.NewReader(text))
+	return disk.Replace(fs, path, strings.NewReader(text))
 }
 
 // BlockDatabase durably puts a placeholder at the free path of etcd's database, with fewer writes
@@ -68,12 +68,12 @@ func createIfAbsent(fs vfs.FS, path, text string) error {
 func BlockDatabase(fs vfs.FS, path string) error {
 	db := DatabasePath(fs, path)
 	if !absent(fs, fileGuardPath(fs, path)) {
-		return durable.Replace(fs, db, strings.NewReader(guardText))
+		return disk.Replace(fs, db, strings.NewReader(guardText))
 	}
 	if err := fs.MkdirAll(db, 0o700); err != nil {
 		return err
 	}
-	return durable.SyncDir(fs, SnapDir(fs, path))
+	return disk.SyncDir(fs, SnapDir(fs, path))
 }
 
 func fileGuardPath(fs vfs.FS, path string) string {
@@ -156,7 +156,7 @@ func (d *Dir) removeDatabaseGuard() error {
 		return d.removeDurably(db)
 	}
 	note := d.fs.PathJoin(db, GuardNote)
-	return d.removeDurably(note, note+durable.NewSuffix, db)
+	return d.removeDurably(note, note+disk.NewSuffix, db)
 }
 
 // removeDurably removes the paths that exist, in order.
@@ -164,7 +164,7 @@ func (d *Dir) removeDurably(paths ...string) error {
 	for _, path := range paths {
 		err := d.fs.Remove(path)
 		if err == nil {
-			err = durable.SyncDir(d.fs, d.fs.PathDir(path))
+			err = disk.SyncDir(d.fs, d.fs.PathDir(path))
 		}
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err

@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 func TestFileGuard(t *testing.T) {
@@ -37,7 +37,7 @@ func TestFileGuard(t *testing.T) {
 	}
 
 	// Another file of the same size is not a placeholder, and is never removed or replaced.
-	check(durable.Replace(fs, db, strings.NewReader(strings.Repeat("x", len(guardText)))))
+	check(disk.Replace(fs, db, strings.NewReader(strings.Repeat("x", len(guardText)))))
 	check(d.Guard(Identity{}))
 	check(d.Unguard(Identity{}))
 	if guard, err := IsGuard(fs, db); guard || err != nil {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -264,7 +264,7 @@ func (d *Dir) Read() (Identity, error) {
 
 // Write atomically and durably replaces the identity.
 func (d *Dir) Write(id Identity) error {
-	return durable.Replace(d.fs, d.join(identityFile), bytes.NewReader(id.encode()))
+	return disk.Replace(d.fs, d.join(identityFile), bytes.NewReader(id.encode()))
 }
 
 // Update changes the identity of a running member. It is safe for concurrent use.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
 // keptDir holds the files of members that autopilot replaced, one subdirectory for each
@@ -107,13 +107,13 @@ func (d *Dir) keepIdentity(kept, name string) error {
 		return d.keepFiles(d.home, name, "", func(n string) bool { return n == identityFile })
 	}
 	id.LogDir = d.keptLogDir(id, kept, name)
-	if err := durable.MakeDir(d.fs, kept); err != nil {
+	if err := disk.MakeDir(d.fs, kept); err != nil {
 		return err
 	}
 	if err := flat(d.fs, kept).Write(id); err != nil {
 		return err
 	}
-	return errors.Join(d.fs.Remove(d.join(identityFile)), durable.SyncDir(d.fs, d.home))
+	return errors.Join(d.fs.Remove(d.join(identityFile)), disk.SyncDir(d.fs, d.home))
 }
 
 // keptLogDir returns the LogDir for the identity of a kept copy, whose files have been moved.

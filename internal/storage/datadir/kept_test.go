@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
@@ -48,9 +48,9 @@ func memberFiles(t *testing.T, walDir string) vfs.FS {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = errors.Join(log.Close(), d.Close(), durable.MakeDir(fs, "data/state/db-000001"))
+	err = errors.Join(log.Close(), d.Close(), disk.MakeDir(fs, "data/state/db-000001"))
 	for _, file := range []string{"state/CURRENT", "state/db-000001/1.sst", bootstrapFile} {
-		err = errors.Join(err, durable.Replace(fs, "data/"+file, strings.NewReader("text")))
+		err = errors.Join(err, disk.Replace(fs, "data/"+file, strings.NewReader("text")))
 	}
 	if _, verify := Verify(fs, "data", walDir); err != nil || verify != nil {
 		t.Fatal(err, verify)
@@ -117,8 +117,8 @@ func TestKeepAfterRecovery(t *testing.T) {
 		RecoveryScratch: false, RecoveryScratch + tempSuffix: false, ArchiveScratch: true,
 	}
 	for name := range remains {
-		if err := errors.Join(durable.MakeDir(fs, "data/"+name),
-			durable.Replace(fs, "data/"+name+"/file", strings.NewReader("text"))); err != nil {
+		if err := errors.Join(disk.MakeDir(fs, "data/"+name),
+			disk.Replace(fs, "data/"+name+"/file", strings.NewReader("text"))); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 func TestKindOfDirectory(t *testing.T) {
@@ -25,7 +25,7 @@ func TestKindOfDirectory(t *testing.T) {
 	} {
 		fs := vfs.NewMem()
 		err := errors.Join(fs.MkdirAll("d/state", 0o700),
-			durable.Replace(fs, "d/state/"+test.file, strings.NewReader(test.content)))
+			disk.Replace(fs, "d/state/"+test.file, strings.NewReader(test.content)))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -6,8 +6,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
@@ -37,7 +37,7 @@ func flat(fs vfs.FS, path string) *Dir { return &Dir{fs: fs, path: path, home: p
 // locate detects the layout of path and returns an unlocked Dir for it. Some callers only need a
 // path, and cannot return layoutErr, so a failed call is repeated.
 func locate(fs vfs.FS, path string) *Dir {
-	d, home, patient := flat(fs, path), nestedHome(fs, path), durable.Rereading(fs)
+	d, home, patient := flat(fs, path), nestedHome(fs, path), disk.Rereading(fs)
 	_, homeErr := patient.Stat(home)
 	d.mixed = !diskerr.IsAbsent(homeErr)
 	if !d.mixed {
@@ -75,7 +75,7 @@ func list(fs vfs.FS, dir string) ([]string, error) {
 // absent reports whether path is known not to exist. It suits only a caller that otherwise uses the
 // path, so that the next operation reports the error. All others need exists.
 func absent(fs vfs.FS, path string) bool {
-	_, err := durable.Rereading(fs).Stat(path)
+	_, err := disk.Rereading(fs).Stat(path)
 	return diskerr.IsAbsent(err)
 }
 
@@ -101,7 +101,7 @@ func (d *Dir) statePart() part {
 		flat:   d.fs.PathJoin(d.path, stateDir),
 		nested: d.fs.PathJoin(nestedHome(d.fs, d.path), stateDir),
 		check: func(path string) (bool, error) {
-			return durable.Exists(d.fs, d.fs.PathJoin(path, stateMarker))
+			return disk.Exists(d.fs, d.fs.PathJoin(path, stateMarker))
 		},
 	}
 }
@@ -133,7 +133,7 @@ func Nest(fs vfs.FS, path string) error {
 	if err := flat(fs, path).checkNoOrphans(); err != nil {
 		return err
 	}
-	if err := durable.MakeDir(fs, nestedHome(fs, path)); err != nil {
+	if err := disk.MakeDir(fs, nestedHome(fs, path)); err != nil {
 		return unusable("data directory "+path, err, makeWritable)
 	}
 	return nil

@@ -7,19 +7,19 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/testutil/readfault"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/testutil/faultfs"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 func TestReadErrorDoesNotSelectAStaleDatabase(t *testing.T) {
-	for fault := range readfault.Each() {
+	for fault := range faultfs.EachReadFault() {
 		fs := vfs.NewMem()
 		d := flat(fault.On(fs), "data")
 		d.mixed = true
 		p := d.statePart()
 		for _, dir := range []string{p.flat, p.nested} {
-			if err := errors.Join(durable.MakeDir(fs, dir),
-				durable.Replace(fs, fs.PathJoin(dir, stateMarker),
+			if err := errors.Join(disk.MakeDir(fs, dir),
+				disk.Replace(fs, fs.PathJoin(dir, stateMarker),
 					strings.NewReader(""))); err != nil {
 				t.Fatal(err)
 			}
@@ -34,11 +34,11 @@ func TestReadErrorDoesNotSelectAStaleDatabase(t *testing.T) {
 }
 
 func TestReadErrorDoesNotHideAnOrphan(t *testing.T) {
-	for fault := range readfault.Each() {
+	for fault := range faultfs.EachReadFault() {
 		fs := vfs.NewMem()
 		dir := fs.PathJoin("data", stateDir)
-		err := errors.Join(durable.MakeDir(fs, dir),
-			durable.Replace(fs, fs.PathJoin(dir, stateMarker), strings.NewReader("")))
+		err := errors.Join(disk.MakeDir(fs, dir),
+			disk.Replace(fs, fs.PathJoin(dir, stateMarker), strings.NewReader("")))
 		if err != nil || Nest(fault.On(fs), "data") == nil {
 			t.Errorf("%v: the directory was not rejected (setup: %v)", fault.Err(), err)
 		}

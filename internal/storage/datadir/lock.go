@@ -11,7 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/filelock"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // errHeldHere is returned for a directory that this process has locked, under any of its paths.
@@ -85,7 +85,7 @@ func LockToRead(path string) (io.Closer, error) {
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 		return io.NopCloser(nil), nil
-	case errors.Is(err, filelock.ErrHeld):
+	case errors.Is(err, disk.ErrLocked):
 		return nil, ErrInUse
 	}
 	return file, err

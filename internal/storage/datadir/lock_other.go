@@ -10,14 +10,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/filelock"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // lockExclusive opens the file at path for exclusive use.
 func lockExclusive(path string) (io.Closer, error) {
 	lock, err := vfs.Default.Lock(path)
 	if err != nil && !errors.Is(err, os.ErrPermission) {
-		return nil, fmt.Errorf("%w: %w", filelock.ErrHeld, err)
+		return nil, fmt.Errorf("%w: %w", disk.ErrLocked, err)
 	}
 	return lock, err
 }

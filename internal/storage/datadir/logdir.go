@@ -7,9 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
-	"github.com/kvorum/kvorum/internal/util/filelock"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
@@ -41,7 +40,7 @@ func (d *Dir) LockLogDir(dir string) (err error) {
 		d.logLock, err = lockWithoutFile(dir)
 	}
 	switch {
-	case errors.Is(err, filelock.ErrHeld):
+	case errors.Is(err, disk.ErrLocked):
 		return fmt.Errorf("%s: %w: another process has locked its --wal-dir %s: give each member "+
 			"its own --wal-dir; a copy of a member's data directory needs a copy of its Raft log",
 			d.path, ErrInUse, dir)
@@ -166,7 +165,7 @@ func (d *Dir) checkLogUnused() error {
 	if err != nil {
 		return err
 	}
-	if slices.Equal(slices.DeleteFunc(names, isIgnored), []string{ownerFile + durable.NewSuffix}) {
+	if slices.Equal(slices.DeleteFunc(names, isIgnored), []string{ownerFile + disk.NewSuffix}) {
 		return nil // from an interrupted copyLog
 	}
 	if err := checkNoOtherOwner(d.fs, d.path, d.walDir()); err != nil {
@@ -191,7 +190,7 @@ func (d *Dir) makeLogDir(dir string) error {
 	if dir == "" {
 		return nil
 	}
-	if err := durable.MakeDir(d.fs, dir); err != nil {
+	if err := disk.MakeDir(d.fs, dir); err != nil {
 		return unusable("Raft log directory "+dir, err,
 			"make it writable, or specify another directory with --wal-dir")
 	}

@@ -12,8 +12,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
 // ownerFile is in the directory of a separate Raft log, so that it moves with the log. Releases up
@@ -91,7 +91,7 @@ func (d *Dir) writeOwner(owner logOwner) error {
 		owner.DataDir = abs
 	}
 	path := d.fs.PathJoin(d.LogPath(), ownerFile)
-	return durable.Replace(d.fs, path, bytes.NewReader(encodeLine(owner)))
+	return disk.Replace(d.fs, path, bytes.NewReader(encodeLine(owner)))
 }
 
 // ownerLocation is what is now at the path that a logOwner records.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
@@ -49,7 +49,7 @@ func CheckNew(fs vfs.FS, path string) error {
 		if d.hasClusters() {
 			remedy = setAside + ", which keeps its logical clusters, and move away any files " +
 				"that are not Kvorum's"
-		} else if Started(durable.Rereading(fs), path) {
+		} else if Started(disk.Rereading(fs), path) {
 			remedy = setAside + ", or specify another directory with --data-dir"
 		}
 		return fmt.Errorf("data directory %s: %w and is not empty: %s", path, ErrExists, remedy)
@@ -147,7 +147,7 @@ func Make(fs vfs.FS, path string, fill func(*Dir) error) error {
 	if err != nil {
 		return fmt.Errorf("failed to finalize the data directory: %w", err)
 	}
-	return durable.SyncDir(fs, fs.PathDir(path))
+	return disk.SyncDir(fs, fs.PathDir(path))
 }
 
 // fillEmpty implements Make for an existing directory, which may have to be preserved because it is
@@ -165,7 +165,7 @@ func fillEmpty(fs vfs.FS, path string, fill func(*Dir) error) error {
 	temp := flat(fs, d.join(unfinishedDir))
 	temp.log, temp.state = d.LogPath(), d.StatePath()
 	marked := !absent(fs, temp.path)
-	if err = durable.MakeDir(fs, temp.path); err == nil {
+	if err = disk.MakeDir(fs, temp.path); err == nil {
 		err = temp.populate(fill)
 	}
 	chownToDirOwner(fs, path)
@@ -212,12 +212,12 @@ func (d *Dir) complete(temp *Dir) error {
 		return fmt.Errorf("failed to finalize the data directory: %w", err)
 	}
 	if clusters := temp.join(ClustersDir); !absent(d.fs, clusters) {
-		if err := durable.Rename(d.fs, clusters, d.join(ClustersDir)); err != nil {
+		if err := disk.Rename(d.fs, clusters, d.join(ClustersDir)); err != nil {
 			return fmt.Errorf("failed to finalize the data directory: %w", err)
 		}
 	}
 	if err := d.fs.Rename(temp.join(identityFile), d.join(identityFile)); err != nil {
 		return fmt.Errorf("failed to finalize the data directory: %w", err)
 	}
-	return errors.Join(d.fs.RemoveAll(temp.path), durable.SyncDir(d.fs, d.path))
+	return errors.Join(d.fs.RemoveAll(temp.path), disk.SyncDir(d.fs, d.path))
 }

@@ -7,8 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
@@ -50,7 +50,7 @@ const tokenCopyFile = ".log-token"
 // writeTokenCopy durably records the tokens that the log may have. It must precede writeOwner.
 func (d *Dir) writeTokenCopy(tokens ...string) error {
 	text := strings.Join(tokens, " ") + "\n"
-	return durable.Replace(d.fs, d.join(tokenCopyFile), strings.NewReader(text))
+	return disk.Replace(d.fs, d.join(tokenCopyFile), strings.NewReader(text))
 }
 
 // hasTokenCopy reports whether writeTokenCopy has last recorded token in the directory at path.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
 // MoveIntoMember converts a directory from the flat to the nested layout, and does nothing
@@ -25,7 +25,7 @@ func (d *Dir) MoveIntoMember(id Identity) (outside []string, err error) {
 		return nil, err
 	}
 	home := nestedHome(d.fs, d.path)
-	if err := durable.MakeDir(d.fs, home); err != nil {
+	if err := disk.MakeDir(d.fs, home); err != nil {
 		return nil, err
 	}
 	lock, err := lockDirectory(d.fs, home)
@@ -162,20 +162,20 @@ func (d *Dir) SetAside() (paths []string, err error) {
 // Move durably renames a file or directory, and creates the parent of the destination. It
 // never overwrites: an existing destination first gets a numeric suffix.
 func Move(fs vfs.FS, from, to string) error {
-	if err := durable.MakeDir(fs, fs.PathDir(to)); err != nil {
+	if err := disk.MakeDir(fs, fs.PathDir(to)); err != nil {
 		return err
 	}
 	unused, err := unusedName(fs, to)
 	if err == nil && unused != to {
-		err = durable.Rename(fs, to, unused)
+		err = disk.Rename(fs, to, unused)
 	}
 	if err != nil {
 		return err
 	}
-	if err := durable.Rename(fs, from, to); err != nil {
+	if err := disk.Rename(fs, from, to); err != nil {
 		return err
 	}
-	return durable.SyncDir(fs, fs.PathDir(from))
+	return disk.SyncDir(fs, fs.PathDir(from))
 }
 
 // unusedName returns path, with a numeric suffix if path exists.

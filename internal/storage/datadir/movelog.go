@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // A restore creates the Raft log inside the data directory, so that one rename commits both. This
@@ -70,7 +70,7 @@ func (d *Dir) copyLog(id *Identity, from string) error {
 	}
 	id.LogToken = cmp.Or(id.LogToken, rand.Text())
 	err := errors.Join(d.Write(*id), d.writeTokenCopy(id.LogToken),
-		durable.MakeDir(d.fs, d.LogPath()))
+		disk.MakeDir(d.fs, d.LogPath()))
 	if err == nil {
 		err = d.writeOwner(logOwner{Token: id.LogToken})
 	}

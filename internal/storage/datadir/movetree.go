@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // movingSuffix is appended to the destination of a directory that is moved file by file.
@@ -38,7 +38,7 @@ func MoveTree(fs vfs.FS, from, to string) error {
 			return err
 		}
 	}
-	if err := durable.MakeDir(fs, staging); err != nil {
+	if err := disk.MakeDir(fs, staging); err != nil {
 		return err
 	}
 	slices.Sort(names)

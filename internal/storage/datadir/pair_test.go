@@ -14,9 +14,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/kvorum/kvorum/internal/testutil/readfault"
+	"github.com/kvorum/kvorum/internal/testutil/faultfs"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
@@ -99,7 +99,7 @@ func check(t *testing.T, errs ...error) {
 
 func clone(fs vfs.FS, from, to string) error {
 	_, err := vfs.Clone(fs, fs, from, to, vfs.CloneSync)
-	return errors.Join(err, durable.SyncAbove(fs, to))
+	return errors.Join(err, disk.SyncAbove(fs, to))
 }
 
 // dropTokens leaves the identity with which a member of release 0.5.0 runs.
@@ -117,7 +117,7 @@ var pairSteps = map[string]func(fs vfs.FS, args []string) error{
 	},
 	"rm": func(fs vfs.FS, args []string) error { return fs.RemoveAll(args[0]) },
 	"corrupt": func(fs vfs.FS, args []string) error {
-		return durable.Replace(fs, args[0], strings.NewReader("rot"))
+		return disk.Replace(fs, args[0], strings.NewReader("rot"))
 	},
 	"older-release": func(fs vfs.FS, args []string) error {
 		return flat(fs, args[0]).Update(dropTokens)
@@ -291,15 +291,15 @@ func TestSetAsideCompletesACopyWithItsLog(t *testing.T) {
 // It calls inspect with what the disk has kept of the unsynced changes: nothing, and everything.
 func afterEachPowerLoss(t *testing.T, fs vfs.FS, change, inspect func(vfs.FS) error) {
 	t.Helper()
-	disk := vfs.NewCrashableMem()
+	mem := vfs.NewCrashableMem()
 	for _, dir := range []string{"data", "wal"} {
-		_, err := vfs.Clone(fs, disk, dir, dir, vfs.CloneSync)
-		check(t, err, durable.SyncAbove(disk, dir))
+		_, err := vfs.Clone(fs, mem, dir, dir, vfs.CloneSync)
+		check(t, err, disk.SyncAbove(mem, dir))
 	}
-	check(t, change(errorfs.Wrap(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	check(t, change(errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		for _, percent := range []int{0, 100} {
 			cfg := vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: rand.New(rand.NewPCG(1, 1))}
-			if err := inspect(disk.CrashClone(cfg)); err != nil {
+			if err := inspect(mem.CrashClone(cfg)); err != nil {
 				t.Fatalf("after a power loss before %+v: %v", op, err)
 			}
 		}
@@ -336,7 +336,7 @@ func TestFailedReadDecidesNoPair(t *testing.T) {
 	for _, want := range []Pairing{Shared, OtherOwner} {
 		id, err := ReadIdentity(fs, "copy")
 		check(t, err)
-		for fault := range readfault.Each() {
+		for fault := range faultfs.EachReadFault() {
 			got, err := FindPair(fault.On(fs), "copy", id, "")
 			if got.Pairing != want && !diskerr.IsTemporary(err) {
 				t.Errorf("after %v: got %q and %v, want %q", fault.Err(), got.Pairing, err, want)

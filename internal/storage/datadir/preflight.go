@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // minStartBytes is the disk space that a start may need for a new segment of the Raft log.
@@ -56,6 +56,6 @@ func CheckCreate(fs vfs.FS, dir string) error {
 
 // IsFull reports whether the disk of dir is known to lack the space for a segment of the Raft log.
 func IsFull(fs vfs.FS, dir string) bool {
-	disk, err := durable.DiskUsage(fs, dir)
+	disk, err := disk.Usage(fs, dir)
 	return err == nil && disk.AvailBytes < minStartBytes
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/testutil/readfault"
+	"github.com/kvorum/kvorum/internal/testutil/faultfs"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 )
 
@@ -52,7 +52,7 @@ func TestFailedReadDecidesNothing(t *testing.T) {
 		}
 		for name, verdict := range verdicts {
 			want := fmt.Sprint(verdict(fs))
-			for fault := range readfault.Each() {
+			for fault := range faultfs.EachReadFault() {
 				result, err := verdict(fault.On(fs))
 				reported := diskerr.IsTemporary(err) && !errors.Is(err, ErrForeign) &&
 					!errors.Is(err, ErrDamaged) && !errors.Is(err, ErrExists)

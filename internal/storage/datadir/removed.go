@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // Removed reports whether path is the data directory of a member that was removed from its cluster.
@@ -41,7 +41,7 @@ func Forget(fs vfs.FS, path string, cluster uint64) error {
 		err = errors.Join(d.Reset(), d.removeBootstrapFiles())
 	}
 	if err == nil {
-		err = errors.Join(fs.Remove(d.join(identityFile)), durable.SyncDir(fs, d.home))
+		err = errors.Join(fs.Remove(d.join(identityFile)), disk.SyncDir(fs, d.home))
 	}
 	if err = errors.Join(err, d.Close()); err != nil {
 		return fmt.Errorf("failed to clear the data directory %s: %w", path, err)
@@ -72,8 +72,8 @@ func RemoveInPlace(fs vfs.FS, path string) error {
 	if err := fs.RemoveAll(fs.PathJoin(path, identityFile)); err != nil {
 		return err
 	}
-	if err := durable.SyncDir(fs, path); err != nil {
+	if err := disk.SyncDir(fs, path); err != nil {
 		return err
 	}
-	return errors.Join(fs.RemoveAll(path), durable.SyncDir(fs, fs.PathDir(path)))
+	return errors.Join(fs.RemoveAll(path), disk.SyncDir(fs, fs.PathDir(path)))
 }

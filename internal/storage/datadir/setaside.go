@@ -11,8 +11,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
 // setAsidePrefix, followed by the time, names the subdirectories of keptDir that SetAside creates.
@@ -70,8 +70,8 @@ func SetAside(fs vfs.FS, path, walDir string, all bool, now time.Time) (kept str
 	if !hasRoot && !d.mixed && !movesClusters {
 		return completed, nil
 	}
-	id, _ := ReadIdentity(durable.Rereading(fs), path) // Verify reports the error
-	_, damage := Verify(durable.Rereading(fs), path, cmp.Or(id.LogDir, walDir))
+	id, _ := ReadIdentity(disk.Rereading(fs), path) // Verify reports the error
+	_, damage := Verify(disk.Rereading(fs), path, cmp.Or(id.LogDir, walDir))
 	if interrupted := damage != nil && absent(fs, fs.PathJoin(kept, identityFile)); kept == "" ||
 		hasRoot && !interrupted {
 		kept = fs.PathJoin(path, keptDir, setAsidePrefix+now.UTC().Format("20060102T150405.000Z"))
@@ -108,7 +108,7 @@ func MarkUnconfirmed(fs vfs.FS, path string) error {
 
 // LastSetAside returns the location of the files that SetAside has moved last, or "".
 func LastSetAside(fs vfs.FS, path string) string {
-	kept, _ := FindSetAside(durable.Rereading(fs), path)
+	kept, _ := FindSetAside(disk.Rereading(fs), path)
 	return kept
 }
 

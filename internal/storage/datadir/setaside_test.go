@@ -8,14 +8,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/testutil/readfault"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/testutil/faultfs"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 func createFile(t *testing.T, fs vfs.FS, path string) {
 	t.Helper()
-	if err := errors.Join(durable.MakeDir(fs, fs.PathDir(path)),
-		durable.Replace(fs, path, strings.NewReader("text"))); err != nil {
+	if err := errors.Join(disk.MakeDir(fs, fs.PathDir(path)),
+		disk.Replace(fs, path, strings.NewReader("text"))); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -65,7 +65,7 @@ func TestSetAsideRejectsOtherDirectories(t *testing.T) {
 }
 
 func TestReadErrorOverwritesNothing(t *testing.T) {
-	for fault := range readfault.Each() {
+	for fault := range faultfs.EachReadFault() {
 		fs := vfs.NewMem()
 		createFile(t, fs, "d/from")
 		createFile(t, fs, "d/to")
@@ -77,7 +77,7 @@ func TestReadErrorOverwritesNothing(t *testing.T) {
 }
 
 func TestReadErrorOmitsNothingFromACopy(t *testing.T) {
-	for fault := range readfault.Each() {
+	for fault := range faultfs.EachReadFault() {
 		fs := vfs.NewMem()
 		createFile(t, fs, "data/log/a")
 		createFile(t, fs, "data/state/b")

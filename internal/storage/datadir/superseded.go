@@ -8,8 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
 // supersededFile lists the copies in keptDir after which another member has served clients from the
@@ -33,7 +33,7 @@ func MarkSuperseded(fs vfs.FS, path string) error {
 		return err
 	}
 	text := strings.Join(names, "\n") + "\n"
-	return durable.Replace(fs, fs.PathJoin(path, supersededFile), strings.NewReader(text))
+	return disk.Replace(fs, fs.PathJoin(path, supersededFile), strings.NewReader(text))
 }
 
 func readSuperseded(fs vfs.FS, path string) (names []string, err error) {

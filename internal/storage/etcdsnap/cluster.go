@@ -7,7 +7,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kvorum/kvorum/internal/util/laxproto"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // This file reads the cluster metadata in a member's database. Only an in-place migration uses it,
@@ -79,7 +79,7 @@ func (r *Reader) RemovedMembers() (ids []uint64, err error) {
 func (r *Reader) Alarms() (all []*pb.AlarmMember, err error) {
 	err = r.each(bucketAlarm, func(key, _ []byte) error {
 		a := &pb.AlarmMember{}
-		if err := laxproto.Unmarshal(key, a); err != nil {
+		if err := wire.UnmarshalLax(key, a); err != nil {
 			return fmt.Errorf("%w: alarm %x: %w", errMalformed, key, err)
 		}
 		all = append(all, a)

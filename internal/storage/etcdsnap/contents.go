@@ -7,7 +7,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 
-	"github.com/kvorum/kvorum/internal/util/laxproto"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // Head holds the fields of the "meta" bucket that an import needs.
@@ -113,7 +113,7 @@ func (r *Reader) Auth() (*Auth, error) {
 	}
 	err = r.each(bucketAuthUsers, func(key, value []byte) error {
 		u := &authpb.User{}
-		if err := laxproto.Unmarshal(value, u); err != nil || string(u.Name) != string(key) {
+		if err := wire.UnmarshalLax(value, u); err != nil || string(u.Name) != string(key) {
 			return fmt.Errorf("%w: user %q", errMalformed, key)
 		}
 		a.Users, used = append(a.Users, u), true
@@ -124,7 +124,7 @@ func (r *Reader) Auth() (*Auth, error) {
 	}
 	err = r.each(bucketAuthRoles, func(key, value []byte) error {
 		role := &authpb.Role{}
-		if err := laxproto.Unmarshal(value, role); err != nil || string(role.Name) != string(key) {
+		if err := wire.UnmarshalLax(value, role); err != nil || string(role.Name) != string(key) {
 			return fmt.Errorf("%w: role %q", errMalformed, key)
 		}
 		a.Roles, used = append(a.Roles, role), true

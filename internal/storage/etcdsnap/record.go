@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/internal/util/protofield"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // errMalformed is wrapped by errors for records that etcd could not have written.
@@ -126,26 +126,26 @@ const (
 )
 
 func appendLease(b []byte, l Lease) []byte {
-	b = protofield.AppendNumber(b, leaseID, uint64(l.ID))
-	b = protofield.AppendNumber(b, leaseTTL, uint64(l.TTL))
-	return protofield.AppendNumber(b, leaseRemaining, uint64(l.RemainingTTL))
+	b = wire.AppendNumber(b, leaseID, uint64(l.ID))
+	b = wire.AppendNumber(b, leaseTTL, uint64(l.TTL))
+	return wire.AppendNumber(b, leaseRemaining, uint64(l.RemainingTTL))
 }
 
 // appendKeyValue appends the same bytes as package proto, whose overhead for each message would be
 // a fifth of the time for a snapshot of small values.
 func appendKeyValue(b []byte, kv *mvccpb.KeyValue) []byte {
 	const key, createRevision, modRevision, version, value, lease = 1, 2, 3, 4, 5, 6
-	b = protofield.AppendBytes(b, key, kv.GetKey())
-	b = protofield.AppendNumber(b, createRevision, uint64(kv.GetCreateRevision()))
-	b = protofield.AppendNumber(b, modRevision, uint64(kv.GetModRevision()))
-	b = protofield.AppendNumber(b, version, uint64(kv.GetVersion()))
-	b = protofield.AppendBytes(b, value, kv.GetValue())
-	return protofield.AppendNumber(b, lease, uint64(kv.GetLease()))
+	b = wire.AppendBytes(b, key, kv.GetKey())
+	b = wire.AppendNumber(b, createRevision, uint64(kv.GetCreateRevision()))
+	b = wire.AppendNumber(b, modRevision, uint64(kv.GetModRevision()))
+	b = wire.AppendNumber(b, version, uint64(kv.GetVersion()))
+	b = wire.AppendBytes(b, value, kv.GetValue())
+	return wire.AppendNumber(b, lease, uint64(kv.GetLease()))
 }
 
 func decodeLease(key, value []byte) (Lease, error) {
 	var l Lease
-	err := protofield.Each(value, func(f protofield.Field) {
+	err := wire.EachField(value, func(f wire.Field) {
 		if f.Type != protowire.VarintType {
 			return
 		}

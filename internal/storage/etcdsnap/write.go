@@ -15,7 +15,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/internal/util/laxproto"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // ErrChanged is returned if the data differs between Prepare and Stream.
@@ -188,7 +188,7 @@ func mustJSON(v any) []byte {
 
 // message encodes a protobuf message deterministically.
 func message(m proto.Message) []byte {
-	b, err := laxproto.Marshal(m)
+	b, err := wire.MarshalLax(m)
 	if err != nil {
 		panic(err) // cannot happen: the messages have no required fields
 	}

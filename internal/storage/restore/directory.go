@@ -9,7 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -49,7 +49,7 @@ func (d Directory) Load(ctx context.Context, opts store.Options) (*Loaded, error
 		err = datadir.Copy(fs, d.Path, d.LogDir, scratch)
 	}
 	if err == nil {
-		err = durable.Rename(fs, datadir.StatePath(fs, scratch), opts.Dir)
+		err = disk.Rename(fs, datadir.StatePath(fs, scratch), opts.Dir)
 	}
 	if err != nil {
 		return nil, err

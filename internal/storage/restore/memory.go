@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // ErrMemory ends a restore that would disturb the clients of its process.
@@ -23,7 +23,7 @@ func WatchMemory(isShort func() bool, cancel context.CancelCauseFunc) (stop func
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
 		for !isShort() {
-			if !retry.For(ctx, memoryInterval) {
+			if !wait.For(ctx, memoryInterval) {
 				return
 			}
 		}

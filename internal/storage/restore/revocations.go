@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // revocationsFile has the certificate revocation lists that a restore has found, in PEM. It is
@@ -30,7 +30,7 @@ func writeRevocations(fs vfs.FS, dir string, lists [][]byte) error {
 	for _, der := range slices.CompactFunc(sorted, bytes.Equal) {
 		file = append(file, pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: der})...)
 	}
-	err := durable.Replace(fs, fs.PathJoin(dir, revocationsFile), bytes.NewReader(file))
+	err := disk.Replace(fs, fs.PathJoin(dir, revocationsFile), bytes.NewReader(file))
 	if err != nil {
 		return fmt.Errorf("failed to restore the revocation lists: %w", err)
 	}

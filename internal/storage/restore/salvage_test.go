@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // corrupt flips a bit of text in every file below path that contains it.
@@ -28,7 +28,7 @@ func corrupt(t *testing.T, fs vfs.FS, path, text string) {
 	must(t, err, f.Close())
 	if at := bytes.Index(data, []byte(text)); at >= 0 {
 		data[at] ^= 1
-		must(t, durable.Replace(fs, path, bytes.NewReader(data)))
+		must(t, disk.Replace(fs, path, bytes.NewReader(data)))
 	}
 }
 

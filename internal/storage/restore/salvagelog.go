@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -89,7 +89,7 @@ func (log salvagedLog) rebuild(
 		return err
 	}
 	found.Lost, found.Uncertain = nil, 0
-	return durable.Rename(fs, rebuilt.Dir, opts.Dir)
+	return disk.Rename(fs, rebuilt.Dir, opts.Dir)
 }
 
 // reproduce applies the log to a new, empty database, and reports whether that yields the state

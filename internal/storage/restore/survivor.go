@@ -9,7 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -32,7 +32,7 @@ type Survivor struct {
 
 // Recover runs a job, and returns a data directory with the member's previous data.
 func (s Survivor) Recover(ctx context.Context, j *Job) (kept string, err error) {
-	s.Store.FS = durable.Rereading(s.Store.FS) // unreadable files are replaced
+	s.Store.FS = disk.Rereading(s.Store.FS) // unreadable files are replaced
 	fs := s.Store.FS
 	salvage, _ := j.Source.(Salvage)
 	dir, err := datadir.OpenDamaged(fs, s.DataDir, "")
@@ -112,7 +112,7 @@ func (s Survivor) open(own store.Options, id datadir.Identity) (stopped, error) 
 // the missing log that a crash can leave, after which another salvage completes the recovery.
 func (s Survivor) replaceLog(dir string, id datadir.Identity, pos group.Position) error {
 	fs := s.Store.FS
-	if err := durable.MakeDir(fs, dir); err != nil {
+	if err := disk.MakeDir(fs, dir); err != nil {
 		return err
 	}
 	if err := raftlog.Remove(fs, dir); err != nil {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/member/local"
-	"github.com/kvorum/kvorum/internal/util/ticker"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -287,7 +287,7 @@ func (n *Recorder) runPeerWatch(m Member) {
 	if n.Shared {
 		interval = sharedPollInterval
 	}
-	tick := ticker.New(interval)
+	tick := wait.NewTicker(interval)
 	defer tick.Stop()
 	for last := time.Now().Add(interval / 2); ; { // the first tick may take that much longer
 		select {

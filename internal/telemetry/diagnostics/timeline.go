@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/ticker"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -172,7 +172,7 @@ func (n *Recorder) runRevisionSampler(m Member) {
 	case <-n.stop:
 		return
 	}
-	tick := ticker.New(revisionSampleInterval)
+	tick := wait.NewTicker(revisionSampleInterval)
 	defer tick.Stop()
 	for {
 		n.Timeline.Record(time.Now(), m.Revision())

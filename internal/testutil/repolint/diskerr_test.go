@@ -13,7 +13,7 @@ func TestStorageErrorsHaveOneMeaning(t *testing.T) {
 		regexp.MustCompile(`\.GetDiskUsage\(`):                                    "durable.DiskUsage",
 	}
 	exempt := []string{
-		"internal/util/diskerr", "internal/util/durable", "replica/eintr", "internal/verify",
+		"internal/util/diskerr", "internal/util/disk", "replica/eintr", "internal/verify",
 		"internal/testutil",
 	}
 	for _, f := range goFiles(t) {

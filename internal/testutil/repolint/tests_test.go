@@ -10,7 +10,7 @@ var injectedLatency = map[string]string{
 	"internal/feature/logical/findings_linux_test.go": "slows down a disk and a network",
 }
 
-// TestNoTestSleeps forbids time.Sleep in tests, and retry.For outside of a loop that polls. Files
+// TestNoTestSleeps forbids time.Sleep in tests, and wait.For outside of a loop that polls. Files
 // that use the fake clock of testing/synctest are exempt.
 func TestNoTestSleeps(t *testing.T) {
 	used := make(map[string]bool)
@@ -23,7 +23,7 @@ func TestNoTestSleeps(t *testing.T) {
 			case f.refersTo(n, "time", "Sleep"):
 				t.Errorf("%s: time.Sleep in a test: wait for an event, or use testing/synctest",
 					f.at(n))
-			case !f.refersTo(n, module+"/internal/util/retry", "For"), inLoop(enclosing):
+			case !f.refersTo(n, module+"/internal/util/wait", "For"), inLoop(enclosing):
 			case injectedLatency[f.path] != "":
 				used[f.path] = true
 			default:

@@ -11,4 +11,9 @@
 //   - Tests that allocate much and retain little, such as those that reopen a database after each
 //     simulated crash, spend up to a quarter of their time on garbage collection; see
 //     [CollectLess].
+//
+// Package testrun runs h2spec, the HTTP/2 conformance suite, from a test. "make test-http2" builds
+// the program and passes its path in the flag -h2spec.
+//
+// The package starts no goroutines.
 package testrun

@@ -21,7 +21,7 @@ type DB struct {
 // Open is like pebble.Open, but replaces the compaction scheduler; see scheduler. compactionEnded,
 // unless nil, is called after each compaction, without Pebble's locks. It delays the next one.
 //
-// A compaction that lacks disk space fails with diskspace.ErrInsufficient, and is retried later.
+// A compaction that lacks disk space fails with disk.ErrInsufficient, and is retried later.
 // The caller's EventListener must not treat that as a failure of the database.
 func Open(dir string, opts *pebble.Options, compactionEnded func()) (DB, error) {
 	opts = opts.Clone()

@@ -11,15 +11,14 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
-	"github.com/kvorum/kvorum/internal/util/durable"
 )
 
 // CompactionCategory is the category with which Pebble creates the output of a compaction.
 const CompactionCategory vfs.DiskWriteCategory = "pebble-compaction"
 
-// space applies the rule of package diskspace to one database.
+// space applies the rule of package disk to one database.
 type space struct {
 	fs  vfs.FS
 	dir string
@@ -30,8 +29,8 @@ type space struct {
 	unflushedBytes atomic.Int64
 
 	mu         sync.Mutex
-	compaction diskspace.Job // the running one; the scheduler allows one at a time
-	denial     error         // set if it has failed for lack of space
+	compaction disk.Job // the running one; the scheduler allows one at a time
+	denial     error    // set if it has failed for lack of space
 	waiters    []*waiter
 }
 
@@ -58,16 +57,16 @@ func watch(s *space, opts *pebble.Options) {
 	opts.EventListener = &listener
 }
 
-// check is like diskspace.Check, but first waits for the space that is about to be freed.
+// check is like disk.CheckSpace, but first waits for the space that is about to be freed.
 func (s *space) check(moreBytes, writtenBytes int64) error {
-	if diskspace.Check(s.fs, s.dir, moreBytes, writtenBytes) == nil {
+	if disk.CheckSpace(s.fs, s.dir, moreBytes, writtenBytes) == nil {
 		return nil
 	}
 	s.awaitDeletions()
-	return diskspace.Check(s.fs, s.dir, moreBytes, writtenBytes)
+	return disk.CheckSpace(s.fs, s.dir, moreBytes, writtenBytes)
 }
 
-// CheckSpace is like diskspace.Check, for a job that writes batches. Those take disk space only
+// CheckSpace is like disk.CheckSpace, for a job that writes batches. Those take disk space only
 // when they are flushed, and a flush that finds the disk full is fatal. If the result depends on
 // how well the memtables compress, CheckSpace calls flush to find out.
 func (d DB) CheckSpace(moreBytes, writtenBytes int64, flush func() error) error {
@@ -99,18 +98,18 @@ func (d DB) CheckGrowth(moreBytes int64, flush func() error) error {
 func (d DB) FitsEasily(maxBytes int64) bool {
 	s := d.space
 	maxBytes += d.UnflushedBytes()
-	return diskspace.Check(s.fs, s.dir, maxBytes, diskspace.MaxReserveBytes) == nil
+	return disk.CheckSpace(s.fs, s.dir, maxBytes, disk.MaxReserveBytes) == nil
 }
 
-// CheckFlush returns diskspace.ErrInsufficient if a flush might find the disk full. A flush may use
+// CheckFlush returns disk.ErrInsufficient if a flush might find the disk full. A flush may use
 // the reserve, which is kept for it.
 func (d DB) CheckFlush() error {
 	s := d.space
 	s.awaitDeletions()
-	usage, err := durable.DiskUsage(s.fs, s.dir)
-	requiredBytes := d.UnflushedBytes() + diskspace.MinReserveBytes
+	usage, err := disk.Usage(s.fs, s.dir)
+	requiredBytes := d.UnflushedBytes() + disk.MinReserveBytes
 	if err == nil && usage.AvailBytes < uint64(requiredBytes) {
-		return fmt.Errorf("%w in %s: %d bytes required, %d available", diskspace.ErrInsufficient,
+		return fmt.Errorf("%w in %s: %d bytes required, %d available", disk.ErrInsufficient,
 			s.dir, requiredBytes, usage.AvailBytes)
 	}
 	return nil
@@ -130,7 +129,7 @@ func (d DB) DiskBytes(b Bounds) (int64, error) {
 func (d DB) AwaitDeletions() { d.space.awaitDeletions() }
 
 // Compact flushes the keys in [from, to), and merges them into the bottom level. It returns
-// diskspace.ErrInsufficient if that does not fit.
+// disk.ErrInsufficient if that does not fit.
 func (d DB) Compact(ctx context.Context, from, to []byte) error {
 	if err := d.CheckFlush(); err != nil {
 		return err
@@ -140,7 +139,7 @@ func (d DB) Compact(ctx context.Context, from, to []byte) error {
 	defer cancel(nil)
 	defer d.space.addWaiter(&waiter{cancel: cancel})()
 	err := Unwrap(d).Compact(ctx, from, to, false)
-	if cause := context.Cause(ctx); err != nil && diskspace.IsInsufficient(cause) {
+	if cause := context.Cause(ctx); err != nil && disk.IsInsufficient(cause) {
 		return cause
 	}
 	return err
@@ -169,7 +168,7 @@ func (s *space) addWaiter(w *waiter) (remove func()) {
 
 // checkCompaction keeps at least the space of the next flush, which may belong to another job.
 func (s *space) checkCompaction(moreBytes, writtenBytes int64) error {
-	return s.check(moreBytes, max(writtenBytes, s.unflushedBytes.Load()+diskspace.MinReserveBytes))
+	return s.check(moreBytes, max(writtenBytes, s.unflushedBytes.Load()+disk.MinReserveBytes))
 }
 
 // growCompaction precedes each write of the running compaction.
@@ -189,7 +188,7 @@ func (s *space) asDenial(err error) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.denial = fmt.Errorf("%w in %s: %w", diskspace.ErrInsufficient, s.dir, err)
+	s.denial = fmt.Errorf("%w in %s: %w", disk.ErrInsufficient, s.dir, err)
 	return s.denial
 }
 
@@ -207,11 +206,11 @@ func (s *space) endCompaction() (denied bool) {
 			w.cancel(s.denial)
 		}
 	}
-	s.compaction, s.denial = diskspace.Job{Check: s.checkCompaction}, nil
+	s.compaction, s.denial = disk.Job{Check: s.checkCompaction}, nil
 	return denied
 }
 
-// compactionFS fails a compaction with diskspace.ErrInsufficient when it reaches the reserve.
+// compactionFS fails a compaction with disk.ErrInsufficient when it reaches the reserve.
 // Pebble then deletes its output, and the database is unchanged. There is no check in advance,
 // because the input says little about the output: most of it may be deleted data.
 //

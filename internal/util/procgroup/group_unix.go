@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // groupPoll is the interval of checks for whether a process group has exited.
@@ -185,7 +185,7 @@ func (g *group) takeTerminal() {
 // terminate sends SIGTERM to the group and SIGKILL after grace, and waits until it has exited.
 func (g *group) terminate(grace time.Duration) {
 	terminateGroup(g.id, grace, func() bool {
-		return chans.IsClosed(g.ended)
+		return wait.IsClosed(g.ended)
 	})
 	<-g.ended
 }

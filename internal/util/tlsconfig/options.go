@@ -9,7 +9,7 @@ import (
 	"log/slog"
 	"slices"
 
-	"github.com/kvorum/kvorum/internal/util/dnscache"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // Options holds the TLS files and rules for the client listeners, the peer connections or a
@@ -145,7 +145,7 @@ func (o Options) logger() *slog.Logger {
 
 func (o Options) resolver() Resolver {
 	if o.Resolver == nil {
-		return dnscache.Default
+		return netutil.DefaultResolver
 	}
 	return o.Resolver
 }

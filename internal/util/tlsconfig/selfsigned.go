@@ -122,7 +122,7 @@ func writePEM(path, kind string, data []byte) error {
 	return os.Rename(f.Name(), path)
 }
 
-// syncDir syncs a directory where the system supports it. Using package durable would link Pebble
+// syncDir syncs a directory where the system supports it. Using package disk would link Pebble
 // into every client.
 func syncDir(dir string) {
 	if d, err := os.Open(dir); err == nil {

@@ -6,45 +6,42 @@ import (
 	"os"
 	"path/filepath"
 	"time"
-
-	"github.com/kvorum/kvorum/internal/verify/faultlab/disk"
-	"github.com/kvorum/kvorum/internal/verify/faultlab/lan"
 )
 
 // delayLatency is the one-way latency of the delay fault.
 const delayLatency = 50 * time.Millisecond
 
 // totalLoss drops all packets.
-var totalLoss = lan.Faults{Loss: 1}
+var totalLoss = LinkFaults{Loss: 1}
 
 // networkFaults holds the faults for a member's outgoing and incoming packets, by action.
-var networkFaults = map[string][2]lan.Faults{
-	"delay":     both(lan.Faults{DelayLeast: delayLatency, DelayMost: delayLatency}),
-	"jitter":    both(lan.Faults{DelayMost: 2 * delayLatency}),
-	"loss":      both(lan.Faults{Loss: 0.1}),
-	"duplicate": both(lan.Faults{Duplicate: 0.3}),
-	"reorder":   both(lan.Faults{Reorder: 0.3}),
-	"narrow":    both(lan.Faults{BytesPerSecond: 1e6}),
+var networkFaults = map[string][2]LinkFaults{
+	"delay":     both(LinkFaults{DelayLeast: delayLatency, DelayMost: delayLatency}),
+	"jitter":    both(LinkFaults{DelayMost: 2 * delayLatency}),
+	"loss":      both(LinkFaults{Loss: 0.1}),
+	"duplicate": both(LinkFaults{Duplicate: 0.3}),
+	"reorder":   both(LinkFaults{Reorder: 0.3}),
+	"narrow":    both(LinkFaults{BytesPerSecond: 1e6}),
 	"mute":      {totalLoss, {}},
 	"deaf":      {{}, totalLoss},
 	"cut":       both(totalLoss),
 }
 
-func both(f lan.Faults) [2]lan.Faults { return [2]lan.Faults{f, f} }
+func both(f LinkFaults) [2]LinkFaults { return [2]LinkFaults{f, f} }
 
 // diskFaults holds the disk faults by action.
-var diskFaults = map[string]disk.Faults{
+var diskFaults = map[string]DiskFaults{
 	"slow-disk":    {Slow: 20 * time.Millisecond},
 	"stalled-disk": {Stalled: true},
 	"full-disk":    {Full: true},
 	"sync-error":   {Unsynced: true},
 }
 
-// switchNetwork implements network with a lan.Switch.
-type switchNetwork struct{ *lan.Switch }
+// switchNetwork implements network with a Switch.
+type switchNetwork struct{ *Switch }
 
 func newNetwork(size int, seed uint64) (network, error) {
-	s, err := lan.NewSwitch(size, seed)
+	s, err := NewSwitch(size, seed)
 	if err != nil {
 		return nil, err
 	}
@@ -64,8 +61,8 @@ func (w switchNetwork) Break(member int, action string) {
 // FUSE. The backing directory is on a separate volume if power cuts are enabled.
 type drive struct {
 	dir      string // the member's data directory
-	volume   *disk.Volume
-	disk     *disk.Disk
+	volume   *Volume
+	disk     *Disk
 	powerOff bool // the power is cut
 }
 
@@ -91,7 +88,7 @@ func newDrive(dir string, power bool) (*drive, error) {
 		return nil, err
 	}
 	if power {
-		v, err := disk.NewVolume(d.backingRoot(), disk.Eager)
+		v, err := NewVolume(d.backingRoot(), Eager)
 		if err != nil {
 			return nil, err
 		}
@@ -116,7 +113,7 @@ func (d *drive) mount() error {
 	if err := os.MkdirAll(d.data(), 0o700); err != nil {
 		return err
 	}
-	shown, err := disk.Mount(d.data(), d.dir)
+	shown, err := MountDisk(d.data(), d.dir)
 	if err == nil {
 		d.disk = shown
 	}
@@ -127,10 +124,10 @@ func (d *drive) mount() error {
 func (d *drive) Break(action string) { d.disk.Set(diskFaults[action]) }
 
 // full reports whether the file system that contains dir is out of space.
-func full(dir string) bool { return disk.Full(dir) }
+func full(dir string) bool { return Full(dir) }
 
 // Full implements storage.
-func (d *drive) Full() bool { return disk.Full(d.backingRoot()) }
+func (d *drive) Full() bool { return Full(d.backingRoot()) }
 
 // Cut implements storage.
 func (d *drive) Cut() error {

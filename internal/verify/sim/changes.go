@@ -7,7 +7,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/driver"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/internal/verify/history"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -144,9 +144,9 @@ func (q *changes) collect(m *member) {
 	switch {
 	case q.inflight == nil:
 		return
-	case chans.IsClosed(q.proposal.Done()):
+	case wait.IsClosed(q.proposal.Done()):
 		_, err = q.proposal.Result()
-	case q.left != nil && chans.IsClosed(q.left):
+	case q.left != nil && wait.IsClosed(q.left):
 		_, err = q.proposal.AbandonResult(errTimeout, true)
 	default:
 		return

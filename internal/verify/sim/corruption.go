@@ -5,7 +5,7 @@ import (
 	"hash/fnv"
 	"path"
 
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -15,7 +15,7 @@ import (
 // logHash is the hash of the intact log.
 func (m *member) tryCorruption(logHash uint64) {
 	w := m.w
-	copied := m.disk.Crash(w.rng, disk.KeepAll)
+	copied := m.disk.Crash(w.rng, simdisk.KeepAll)
 	dir := logDir
 	if !w.profile.realStore && w.rng.IntN(4) == 0 {
 		dir = statemachine.Dir
@@ -43,7 +43,7 @@ func (m *member) tryCorruption(logHash uint64) {
 	}
 }
 
-func (m *member) checkCorruptLog(fs *disk.FS, name string, bit int64, logHash uint64) {
+func (m *member) checkCorruptLog(fs *simdisk.FS, name string, bit int64, logHash uint64) {
 	log, err := raftlog.Open(m.logOptions(fs))
 	if err != nil {
 		m.w.counts[DamageRefused]++
@@ -57,7 +57,7 @@ func (m *member) checkCorruptLog(fs *disk.FS, name string, bit int64, logHash ui
 	}
 }
 
-func (m *member) checkCorruptState(fs *disk.FS, name string, bit int64) {
+func (m *member) checkCorruptState(fs *simdisk.FS, name string, bit int64) {
 	opened, err := m.w.driver.Open(fs, m.founders(), false, nil)
 	if err != nil {
 		m.w.counts[DamageRefused]++

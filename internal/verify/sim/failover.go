@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/verify/history"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -214,7 +214,7 @@ func (d *detector) checkLeaderExit(leader *member, followers []*member) {
 	w.runUntil(w.now + drawTime(d.rng, 0, 5*time.Millisecond))
 	clear(w.net.cuts)
 	w.net.lose() // the transport delivers no message after it has reported the exit
-	leader.crash(disk.DrawLoss(d.rng))
+	leader.crash(simdisk.DrawLoss(d.rng))
 	w.counts[FailoversTimed]++
 	if !w.runWhile(w.now+failoverMax, func() bool { return w.commonLeader(followers) == nil }) {
 		w.fail("slow failover: no new leader %v after the exit of leader %s", failoverMax,

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -76,7 +76,7 @@ func (w *world) injectFault(f fault) {
 		w.counts[CrashesOfAll]++
 		for _, m := range slices.Clone(w.active) {
 			if m.up {
-				m.crash(disk.DrawLoss(w.rng))
+				m.crash(simdisk.DrawLoss(w.rng))
 				m.restartLater()
 			}
 		}
@@ -96,10 +96,10 @@ func (m *member) injectFault(f fault) {
 	w := m.w
 	switch f {
 	case faultCrash, faultCrashLeader:
-		m.crash(disk.DrawLoss(w.rng))
+		m.crash(simdisk.DrawLoss(w.rng))
 		m.restartLater()
 	case faultCrashInTask:
-		m.arm(w.rng.IntN(12), disk.DrawLoss(w.rng))
+		m.arm(w.rng.IntN(12), simdisk.DrawLoss(w.rng))
 	case faultCleanRestart:
 		if !m.paused {
 			m.stopCleanly()
@@ -144,7 +144,7 @@ func (m *member) failSync() {
 	if !m.w.profile.realStore && m.w.rng.IntN(3) == 0 {
 		dir = statemachine.Dir
 	}
-	m.disk.SetHook(disk.FailSyncs(dir+"/", 1))
+	m.disk.SetHook(simdisk.FailSyncs(dir+"/", 1))
 }
 
 // fillDisk limits the disk to a few more bytes until the member restarts.

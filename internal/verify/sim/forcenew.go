@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/kvorum/kvorum/internal/raft/driver"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -20,7 +20,7 @@ func (w *world) loseAllButOne() {
 	}
 	for _, m := range slices.Clone(w.active) {
 		if m.up {
-			m.crash(disk.DrawLoss(w.rng))
+			m.crash(simdisk.DrawLoss(w.rng))
 		}
 	}
 	left, last := w.newestVoter()
@@ -47,7 +47,7 @@ func (w *world) loseAllButOne() {
 	left.forceNew = true
 	left.after(drawMean(w.rng, repairMean), func() {
 		if w.rng.IntN(2) == 0 {
-			left.arm(w.rng.IntN(30), disk.DrawLoss(w.rng))
+			left.arm(w.rng.IntN(30), simdisk.DrawLoss(w.rng))
 		} else {
 			left.installMutantHook()
 		}
@@ -64,7 +64,7 @@ func (w *world) newestVoter() (newest *member, lastIndex uint64) {
 			continue
 		}
 		// read a copy of the disk
-		last, err := lastEntry(m.logOptions(m.disk.Crash(w.rng, disk.KeepAll)))
+		last, err := lastEntry(m.logOptions(m.disk.Crash(w.rng, simdisk.KeepAll)))
 		if err != nil {
 			w.fail("failed to read the log of crashed member %s: %w", m.id, err)
 			return nil, 0

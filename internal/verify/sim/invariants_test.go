@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/verify/history"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/core"
 )
@@ -108,7 +108,7 @@ func TestCrashInTask(t *testing.T) {
 		t.Fatalf("no leader: %v", w.err)
 	}
 	incarnation := m.incarnation
-	m.arm(0, disk.Loss{})
+	m.arm(0, simdisk.Loss{})
 	mustSubmit(t, m, []byte("x"))
 	if !w.runWhile(faultTime, func() bool { return m.up && m.incarnation == incarnation }) {
 		t.Fatalf("the member did not crash: %v", w.err)
@@ -143,7 +143,7 @@ func testCrashInCleanStop(t *testing.T, n int) {
 		t.Fatalf("nothing was applied: %v", w.err)
 	}
 	incarnation := m.incarnation
-	m.arm(n, disk.Loss{})
+	m.arm(n, simdisk.Loss{})
 	m.stopCleanly()
 	if !w.runWhile(w.now+faultTime, func() bool { return !m.up || m.incarnation == incarnation }) {
 		t.Fatalf("the member did not restart: %v", w.err)

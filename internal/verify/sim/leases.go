@@ -11,7 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/member/lessor"
 	"github.com/kvorum/kvorum/internal/raft/driver"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/internal/verify/history"
 	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/core"
@@ -251,7 +251,7 @@ func (k *leaseKeeper) collect() {
 	for _, c := range waiting {
 		switch {
 		case c.end == nil:
-		case chans.IsClosed(c.reading.Done()):
+		case wait.IsClosed(c.reading.Done()):
 			c.end()
 		default:
 			k.confirming = append(k.confirming, c)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -71,7 +71,7 @@ func (m *member) scheduleDefragment() {
 		m.maybeArm(4)
 		err := m.runJob(func() error { return m.database().Reclaim(context.Background()) })
 		awaitsBackup := m.backup != nil && errors.Is(err, store.ErrReadsOpen)
-		if err != nil && !awaitsBackup && !diskspace.IsInsufficient(err) {
+		if err != nil && !awaitsBackup && !disk.IsInsufficient(err) {
 			w.fail("member %s failed to defragment its database: %w", m.id, err)
 		}
 	})

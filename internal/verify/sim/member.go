@@ -6,7 +6,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/raft/driver"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -20,7 +20,7 @@ type member struct {
 	w            *world
 	id           group.MemberID
 	clockPercent int
-	disk         *disk.FS
+	disk         *simdisk.FS
 
 	// incarnation increases whenever the member starts or stops. Tasks of an earlier incarnation
 	// never run.
@@ -53,7 +53,7 @@ type member struct {
 
 	// captured is the disk image of a crash in the middle of the current task. The crash takes
 	// effect when the task ends.
-	captured *disk.FS
+	captured *simdisk.FS
 	// mayFail is true if an injected fault may legitimately stop this incarnation with an error.
 	mayFail    bool
 	corruption corruption
@@ -97,7 +97,7 @@ type member struct {
 func newMember(w *world, id group.MemberID, clockPercent int) *member {
 	return &member{
 		w: w, id: id, clockPercent: clockPercent,
-		disk: disk.New(disk.Options{LazyRemove: statemachine.RemovedInBackground}),
+		disk: simdisk.New(simdisk.Options{LazyRemove: statemachine.RemovedInBackground}),
 	}
 }
 
@@ -212,7 +212,7 @@ func (m *member) founders() []group.MemberID {
 	return m.w.initial
 }
 
-func (m *member) logOptions(fs *disk.FS) raftlog.Options {
+func (m *member) logOptions(fs *simdisk.FS) raftlog.Options {
 	return raftlog.Options{
 		FS: fs, Dir: logDir,
 		Identity:         raftlog.Identity{Cluster: 1, Member: m.id},

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/core"
 )
@@ -40,7 +40,7 @@ func (m *member) halt() {
 }
 
 // crash simulates a power loss or a killed process.
-func (m *member) crash(loss disk.Loss) {
+func (m *member) crash(loss simdisk.Loss) {
 	m.noteCrash()
 	next := m.disk.Crash(m.w.rng, loss)
 	m.halt()
@@ -63,7 +63,7 @@ func (m *member) noteCrash() {
 }
 
 // crashed installs the disk image that a crash left behind.
-func (m *member) crashed(next *disk.FS) {
+func (m *member) crashed(next *simdisk.FS) {
 	next.SetHook(nil)
 	next.SetLimit(0)
 	m.disk, m.captured = next, nil
@@ -86,8 +86,8 @@ func (m *member) crashIfCaptured() {
 }
 
 // arm makes the member crash after n more changes to the disk.
-func (m *member) arm(n int, loss disk.Loss) {
-	m.disk.SetHook(func(op disk.Op) error {
+func (m *member) arm(n int, loss simdisk.Loss) {
+	m.disk.SetHook(func(op simdisk.Op) error {
 		if !op.Kind.Changes() || statemachine.InBackground(op) || m.captured != nil {
 			return nil
 		}
@@ -106,7 +106,7 @@ func (m *member) maybeArm(oneIn int) {
 		!slices.Contains(w.profile.faults, faultCrashInTask) || w.rng.IntN(oneIn) != 0 {
 		return
 	}
-	m.arm(w.rng.IntN(5), disk.DrawLoss(w.rng))
+	m.arm(w.rng.IntN(5), simdisk.DrawLoss(w.rng))
 }
 
 // disarm removes armed crashes and disk faults.
@@ -140,7 +140,7 @@ func (m *member) stopCleanly() {
 		return
 	}
 	m.halt()
-	m.crashed(m.disk.Crash(w.rng, disk.DrawLoss(w.rng)))
+	m.crashed(m.disk.Crash(w.rng, simdisk.DrawLoss(w.rng)))
 	if err == nil && w.mutant == nil {
 		m.tryCorruption(content)
 	}
@@ -151,7 +151,7 @@ func (m *member) stopCleanly() {
 func (m *member) restartLater() {
 	m.after(drawMean(m.w.rng, 1500*time.Millisecond), func() {
 		if !m.w.healing && m.w.rng.IntN(4) == 0 {
-			m.arm(m.w.rng.IntN(20), disk.DrawLoss(m.w.rng))
+			m.arm(m.w.rng.IntN(20), simdisk.DrawLoss(m.w.rng))
 		} else {
 			m.installMutantHook()
 		}
@@ -174,6 +174,6 @@ func (m *member) handleFatal(err error) {
 		return
 	}
 	m.w.log.Debug("broke", "member", m.id, "error", err)
-	m.crash(disk.DrawLoss(m.w.rng))
+	m.crash(simdisk.DrawLoss(m.w.rng))
 	m.restartLater()
 }

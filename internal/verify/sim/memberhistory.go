@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/raft/history"
-	"github.com/kvorum/kvorum/internal/util/durable"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 )
 
 // historySaveDelay is how long a history waits to be saved. A crash in that time loses it.
@@ -18,12 +18,12 @@ func (m *member) saveHistory(encoded []byte) {
 }
 
 // writeHistory stores a history next to the log. As in production, a failure is ignored.
-func writeHistory(fs *disk.FS, encoded []byte) {
-	_ = durable.Replace(fs, fs.PathJoin(logDir, history.File), bytes.NewReader(encoded))
+func writeHistory(fs *simdisk.FS, encoded []byte) {
+	_ = disk.Replace(fs, fs.PathJoin(logDir, history.File), bytes.NewReader(encoded))
 }
 
 // readHistory returns the history on a disk, or nil.
-func readHistory(fs *disk.FS) *history.History {
+func readHistory(fs *simdisk.FS) *history.History {
 	h, err := history.Read(fs, logDir)
 	if err != nil {
 		return nil

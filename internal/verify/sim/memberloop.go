@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/raft/driver"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -104,7 +104,7 @@ func (m *member) collect() {
 	m.reads.collect(m)
 	m.keeper.collect()
 	m.changes.collect(m)
-	if m.settled != nil && chans.IsClosed(m.settled) {
+	if m.settled != nil && wait.IsClosed(m.settled) {
 		m.endReceiving(true)
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/verify/history"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -86,7 +86,7 @@ func (m *member) wipe() {
 		m.noteCrash()
 	}
 	m.halt()
-	m.disk, m.captured = disk.New(disk.Options{LazyRemove: statemachine.RemovedInBackground}), nil
+	m.disk, m.captured = simdisk.New(simdisk.Options{LazyRemove: statemachine.RemovedInBackground}), nil
 	m.served = served{}
 	m.joins, m.hasState, m.lost, m.wiped, m.reached = true, false, true, true, 0
 	if mu := w.mutant; mu != nil && mu.rebootstrap && slices.Contains(w.initial, m.id) {

@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/verify/history"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -185,7 +185,7 @@ func TestSnapshotCountsOnceWritten(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	m.crash(disk.Loss{})
+	m.crash(simdisk.Loss{})
 	if w.invariants.promoted(m, asked); w.err != nil {
 		t.Error(w.err)
 	}

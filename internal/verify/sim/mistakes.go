@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/util/assert"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -92,7 +92,7 @@ type machine struct {
 
 // volume is a disk, with what the oracle knows about its contents.
 type volume struct {
-	fs      *disk.FS
+	fs      *simdisk.FS
 	record  group.WitnessRecord // the saved copy of the witness's record
 	force   bool                // a forced new cluster is due
 	used    bool
@@ -100,7 +100,7 @@ type volume struct {
 }
 
 func newVolume() *volume {
-	return &volume{fs: disk.New(disk.Options{LazyRemove: statemachine.RemovedInBackground})}
+	return &volume{fs: simdisk.New(simdisk.Options{LazyRemove: statemachine.RemovedInBackground})}
 }
 
 // runMistakes runs the sequence of one seed. If it fails, the violation lists the steps that are
@@ -221,7 +221,7 @@ func (s *site) run(steps []mistake) {
 			s.fail("panic: %v\n%s", p, debug.Stack())
 		}
 		for _, m := range s.machines {
-			s.halt(m, disk.KeepAll)
+			s.halt(m, simdisk.KeepAll)
 		}
 	}()
 	var all []group.MemberID
@@ -263,8 +263,8 @@ func (s *site) commit(step mistake) {
 		return
 	case mistakeSwap:
 		a, b := s.machines[step.machines[0]-1], s.machines[step.choice%len(s.machines)]
-		s.halt(a, disk.KeepAll)
-		s.halt(b, disk.KeepAll)
+		s.halt(a, simdisk.KeepAll)
+		s.halt(b, simdisk.KeepAll)
 		if a.mounted.used && b.mounted.used {
 			a.mounted, b.mounted = b.mounted, a.mounted
 		}
@@ -279,7 +279,7 @@ func (s *site) commit(step mistake) {
 
 func (s *site) commitOn(m *machine, step mistake) {
 	replace := func(next *volume) {
-		s.halt(m, disk.KeepAll)
+		s.halt(m, simdisk.KeepAll)
 		m.previous, m.mounted = append(m.previous, m.mounted), next
 		s.start(m)
 	}
@@ -291,10 +291,10 @@ func (s *site) commitOn(m *machine, step mistake) {
 		s.stop(m)
 	case mistakeKill:
 		m.wanted = false
-		s.halt(m, disk.KeepAll)
+		s.halt(m, simdisk.KeepAll)
 	case mistakeCutPower:
 		m.wanted = false
-		s.halt(m, disk.DrawLoss(s.rng))
+		s.halt(m, simdisk.DrawLoss(s.rng))
 	case mistakeIsolate, mistakeHeal:
 		m.isolated = step.kind == mistakeIsolate
 		s.oracle.changed()
@@ -318,7 +318,7 @@ func (s *site) commitOn(m *machine, step mistake) {
 	case mistakeDemote:
 		s.demote(m)
 	case mistakeForce:
-		s.halt(m, disk.KeepAll)
+		s.halt(m, simdisk.KeepAll)
 		m.mounted.force = m.mounted.used
 		s.start(m)
 	}
@@ -327,7 +327,7 @@ func (s *site) commitOn(m *machine, step mistake) {
 // clone returns a snapshot of a disk.
 func (s *site) clone(v *volume) *volume {
 	c := *v
-	c.fs = v.fs.Crash(s.rng, disk.KeepAll)
+	c.fs = v.fs.Crash(s.rng, simdisk.KeepAll)
 	return &c
 }
 

@@ -12,10 +12,10 @@ import (
 
 	"github.com/kvorum/kvorum/internal/raft/driver"
 	rafthistory "github.com/kvorum/kvorum/internal/raft/history"
-	"github.com/kvorum/kvorum/internal/util/chans"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/internal/verify/history"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -69,7 +69,7 @@ func (s *site) start(m *machine) {
 	m.process = p
 	if err := p.open(); errors.Is(err, raftlog.ErrForeign) {
 		m.wanted = false
-		s.halt(m, disk.KeepAll)
+		s.halt(m, simdisk.KeepAll)
 		return
 	} else if err != nil {
 		s.fail("member %s failed to start: %w", m.id, err)
@@ -130,7 +130,7 @@ func (p *process) bootstrap(opts raftlog.Options) (*raftlog.Log, error) {
 	if p.s.witness != 0 {
 		voters = append(voters, p.s.witness)
 	}
-	if err := durable.MakeDir(p.volume.fs, statemachine.Dir); err != nil {
+	if err := disk.MakeDir(p.volume.fs, statemachine.Dir); err != nil {
 		return nil, err
 	}
 	state, err := p.s.driver.Open(p.volume.fs, voters, true, nil)
@@ -150,17 +150,17 @@ func (s *site) stop(m *machine) {
 	if p := m.process; p != nil {
 		writeHistory(p.volume.fs, p.driver.History().History().Encode())
 		s.oracle.protectAll(p)
-		s.halt(m, disk.KeepAll)
+		s.halt(m, simdisk.KeepAll)
 	}
 }
 
 // halt ends a machine's process abruptly.
-func (s *site) halt(m *machine, loss disk.Loss) {
+func (s *site) halt(m *machine, loss simdisk.Loss) {
 	p := m.process
 	if p == nil {
 		return
 	}
-	if loss == disk.KeepAll {
+	if loss == simdisk.KeepAll {
 		s.oracle.protectSettled(p)
 	}
 	m.process, p.volume.fs = nil, p.volume.fs.Crash(s.rng, loss)
@@ -367,7 +367,7 @@ func (s *site) write() {
 func (p *process) collect() {
 	waiting := p.pending[:0]
 	for _, w := range p.pending {
-		if !chans.IsClosed(w.proposal.Done()) {
+		if !wait.IsClosed(w.proposal.Done()) {
 			waiting = append(waiting, w)
 		} else if _, err := w.proposal.Result(); err == nil {
 			p.s.oracle.acknowledged(p, w.key)

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -35,7 +35,7 @@ type mutant struct {
 	// send returns the messages that a member sends in place of one.
 	send func(*member, *raftpb.Message) []*raftpb.Message
 	// hook makes every member's disk misbehave.
-	hook disk.Hook
+	hook simdisk.Hook
 	// peerDown replaces the delivery of a report that a peer is down.
 	peerDown          func(*member, group.MemberID)
 	staysDown         bool // a peer that was reported down is never reported up
@@ -165,12 +165,12 @@ var mutants = []*mutant{
 	{
 		name: "lying-log-sync", rule: "R6",
 		bug: "the disk acknowledges Raft log syncs without performing them", seeds: 300,
-		hook: disk.LieAboutSyncs(logDir),
+		hook: simdisk.LieAboutSyncs(logDir),
 	},
 	{
 		name: "lying-state-sync", rule: "R1",
 		bug: "the disk acknowledges state machine syncs without performing them", seeds: 300,
-		hook: disk.LieAboutSyncs(statemachine.Dir),
+		hook: simdisk.LieAboutSyncs(statemachine.Dir),
 	},
 	{
 		name: "no-directory-sync", rule: "R4",
@@ -445,9 +445,9 @@ func tuneForLoss(p *profile) {
 }
 
 // lieAboutDirectory is a disk hook that skips syncs of the log directory.
-func lieAboutDirectory(op disk.Op) error {
-	if op.Kind == disk.OpSyncDir && op.Path == logDir {
-		return disk.ErrLie
+func lieAboutDirectory(op simdisk.Op) error {
+	if op.Kind == simdisk.OpSyncDir && op.Path == logDir {
+		return simdisk.ErrLie
 	}
 	return nil
 }

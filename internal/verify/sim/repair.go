@@ -10,7 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/statedir"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -136,7 +136,7 @@ func (m *member) tickRepair() {
 			m.flipCurrent()
 		}
 		*c = corruption{}
-		m.captured = m.disk.Crash(w.rng, disk.KeepAll)
+		m.captured = m.disk.Crash(w.rng, simdisk.KeepAll)
 	case !source.up || source.paused || source.corruption.present || source.blank() ||
 		w.net.isCut(source.id, m.id):
 	case m.role == core.Leader && w.rng.IntN(2) == 0:
@@ -171,7 +171,7 @@ func (s observedState) Failure() error { return s.m.failure() }
 // Repair implements core.Repairable.
 func (s observedState) Repair(pos group.Position, catchUp func(group.StateMachine) error) error {
 	if w := s.m.w; !w.healing && !s.m.mayFail && w.rng.IntN(4) == 0 {
-		s.m.arm(w.rng.IntN(60), disk.DrawLoss(w.rng))
+		s.m.arm(w.rng.IntN(60), simdisk.DrawLoss(w.rng))
 	}
 	return s.m.replaced(s.m.database().Repair(pos, catchUp))
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/raft/driver"
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/internal/verify/history"
 	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
 )
@@ -102,7 +102,7 @@ func (q *requests) collect(m *member) {
 	q.waiting = nil
 	for _, r := range waiting {
 		switch {
-		case chans.IsClosed(r.proposal.Done()):
+		case wait.IsClosed(r.proposal.Done()):
 			result, err := r.proposal.Result()
 			r.respond(m.w, result, err)
 		case !r.finished:
@@ -148,7 +148,7 @@ func (q *reads) collect(m *member) {
 	waiting := q.waiting
 	q.waiting = nil
 	for _, r := range waiting {
-		if !chans.IsClosed(r.reading.Done()) {
+		if !wait.IsClosed(r.reading.Done()) {
 			if !r.finished {
 				q.waiting = append(q.waiting, r)
 			}

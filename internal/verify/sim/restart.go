@@ -6,7 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -64,7 +64,7 @@ func (s *served) check(m *member) {
 		return
 	}
 	applied := m.driver.Position().Index
-	if !s.checked && chans.IsClosed(m.driver.Replayed()) {
+	if !s.checked && wait.IsClosed(m.driver.Replayed()) {
 		s.checked = true
 		_, lastUnconfirmed := m.driver.Unconfirmed()
 		switch {

@@ -131,7 +131,7 @@ var sourceMutants = []sourceMutant{
 	{
 		name: "unseen-grant", rule: "R20", seeds: 300,
 		bug:  "the leader reports a lease as not found before it has applied the grant",
-		file: "../../server/lessor/tracker.go",
+		file: "../../member/lessor/tracker.go",
 		old:  "return 0, applied >= readIndex", new: "return 0, BUG || applied >= readIndex",
 	},
 	{

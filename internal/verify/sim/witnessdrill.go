@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/verify/history"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -21,7 +21,7 @@ type witnessDrill struct {
 	// oldRecord and oldDisk are copies of the record and of the first survivor's disk from before
 	// the failure.
 	oldRecord group.WitnessRecord
-	oldDisk   *disk.FS
+	oldDisk   *simdisk.FS
 }
 
 const (
@@ -89,7 +89,7 @@ func (d *witnessDrill) checkUnused() {
 	d.runUntil(d.now + electionTicks*tickInterval + 2*d.profile.witness.latencyMax)
 	swaps, term := d.witnesses.swaps, d.leaderNow().driver.Leadership().Term
 	d.oldRecord = d.record().WitnessRecord
-	d.oldDisk = d.survivors[0].disk.Crash(d.rng, disk.KeepAll)
+	d.oldDisk = d.survivors[0].disk.Crash(d.rng, simdisk.KeepAll)
 	d.witnesses.missing = d.rng.IntN(2)
 	for _, m := range d.current() {
 		d.mustServe(m, time.Second, "with all members up")
@@ -206,7 +206,7 @@ func (d *witnessDrill) mustNotLead(members []*member) {
 func (d *witnessDrill) crashAll(members []*member) {
 	for _, m := range members {
 		if m.up {
-			m.crash(disk.DrawLoss(d.rng))
+			m.crash(simdisk.DrawLoss(d.rng))
 		}
 	}
 }

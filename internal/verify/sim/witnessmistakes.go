@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/verify/history"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -100,7 +100,7 @@ func (d *witnessDrill) withRevertedDisk(after time.Duration, f func(reverted, in
 		return // a reverted member can form a quorum with other members, as in any Raft group
 	}
 	m := d.survivors[0]
-	oldDisk, oldRecord := m.disk.Crash(d.rng, disk.KeepAll), m.witnessRecord
+	oldDisk, oldRecord := m.disk.Crash(d.rng, simdisk.KeepAll), m.witnessRecord
 	d.mustServe(m, healTime, "before its disk is reverted")
 	d.runUntil(d.now + after)
 	d.crashAll(d.current())
@@ -110,7 +110,7 @@ func (d *witnessDrill) withRevertedDisk(after time.Duration, f func(reverted, in
 }
 
 // revert gives a stopped member an old copy of its disk, which does take it back in time.
-func (m *member) revert(old *disk.FS, record group.WitnessRecord) (undo func()) {
+func (m *member) revert(old *simdisk.FS, record group.WitnessRecord) (undo func()) {
 	current, currentRecord, currentServed := m.disk, m.witnessRecord, m.served
 	m.disk, m.witnessRecord, m.served = old, record, served{}
 	return func() { m.disk, m.witnessRecord, m.served = current, currentRecord, currentServed }

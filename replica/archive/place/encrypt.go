@@ -14,7 +14,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/kvorum/kvorum/internal/util/bounded"
-	"github.com/kvorum/kvorum/internal/util/keyfile"
+	"github.com/kvorum/kvorum/internal/util/secret"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -22,10 +22,10 @@ import (
 var errKey = fmt.Errorf("%w: the object was encrypted with a key that is not in the key file",
 	archive.ErrKey)
 
-// errUnencrypted is returned for an object that keyfile.EncryptedOnly forbids.
+// errUnencrypted is returned for an object that secret.EncryptedOnly forbids.
 var errUnencrypted = fmt.Errorf("%w: the object is not encrypted, but the key file has the line "+
 	"%q: remove that line only if the archive began without a key", archive.ErrKey,
-	keyfile.EncryptedOnly)
+	secret.EncryptedOnly)
 
 // The first bytes of unencrypted and encrypted objects: see docs/internals/formats/archive.md.
 const (
@@ -40,7 +40,7 @@ type encryptedStore struct {
 	identities   []age.Identity  // all keys
 	recipients   []age.Recipient // the public keys for new objects
 	current      []age.Identity  // the secret keys of recipients
-	rejectsPlain bool            // the key file has keyfile.EncryptedOnly
+	rejectsPlain bool            // the key file has secret.EncryptedOnly
 	// unencrypted counts the unencrypted snapshot parts and logs that were read.
 	unencrypted atomic.Int64
 	// plainRuns has the directories of runs that were written before encryption was turned on.
@@ -66,7 +66,7 @@ func withEncryption(store archive.Store, keyFile string) (archive.Store, error) 
 	if err != nil {
 		return nil, fmt.Errorf("failed to read the key file: %w", err)
 	}
-	file, err := keyfile.Parse(string(text))
+	file, err := secret.ParseKeyFile(string(text))
 	if err != nil {
 		return nil, fmt.Errorf("key file %s: %w", keyFile, err)
 	}
@@ -78,7 +78,7 @@ func withEncryption(store archive.Store, keyFile string) (archive.Store, error) 
 	active, err := age.ParseIdentities(strings.NewReader(strings.Join(file.Active, "\n")))
 	if err != nil { // the keys are valid, so none is left
 		return nil, fmt.Errorf("key file %s: every key follows the line %q: add a key from "+
-			"age-keygen for new objects", keyFile, keyfile.DecryptsOnly)
+			"age-keygen for new objects", keyFile, secret.DecryptsOnly)
 	}
 	s.current = active
 	for _, identity := range active {

@@ -9,7 +9,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/kvorum/kvorum/internal/util/keyfile"
+	"github.com/kvorum/kvorum/internal/util/secret"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -24,7 +24,7 @@ func TestRetiredKeyOnlyDecrypts(t *testing.T) {
 		return Open(dir, file, true)
 	}
 	leaked, err1 := open(old)
-	rotated, err2 := open(keyfile.DecryptsOnly, "# a remark", old, current)
+	rotated, err2 := open(secret.DecryptsOnly, "# a remark", old, current)
 	must(t, errors.Join(err1, err2))
 	must(t, leaked.Put(t.Context(), "1/earlier", []byte("content")))
 	must(t, rotated.Put(t.Context(), "2/later", []byte("content")))
@@ -35,7 +35,7 @@ func TestRetiredKeyOnlyDecrypts(t *testing.T) {
 	if _, err := leaked.Read(t.Context(), "2/later"); !errors.Is(err, archive.ErrKey) {
 		t.Errorf("the retired key reads a new object with the error %v", err)
 	}
-	if _, err := open(keyfile.DecryptsOnly, old); err == nil {
+	if _, err := open(secret.DecryptsOnly, old); err == nil {
 		t.Error("a file without a key for new objects was accepted")
 	}
 }

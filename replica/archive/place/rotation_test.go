@@ -15,7 +15,7 @@ import (
 	"filippo.io/age"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kvorum/kvorum/internal/util/keyfile"
+	"github.com/kvorum/kvorum/internal/util/secret"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -90,7 +90,7 @@ func TestLeaderChangesDuringKeyRotation(t *testing.T) {
 	next, err2 := age.GenerateX25519Identity()
 	must(t, errors.Join(err1, err2))
 	keyFiles := map[string]string{
-		"old": old.String(), "new": fmt.Sprintf("%s\n%s\n%s", keyfile.DecryptsOnly, old, next),
+		"old": old.String(), "new": fmt.Sprintf("%s\n%s\n%s", secret.DecryptsOnly, old, next),
 		"new key alone": next.String(),
 	}
 	for _, c := range []struct{ logicalCluster, leaders string }{

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
-	"github.com/kvorum/kvorum/internal/verify/faultlab/lan"
+	"github.com/kvorum/kvorum/internal/verify/faultlab"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
@@ -53,14 +53,14 @@ type lab struct {
 	*harness.Cluster
 	setup   setup
 	server  string
-	network *lan.Switch
+	network *faultlab.Switch
 	// admin is connected to all members, as root.
 	admin   *clientv3.Client
 	workers []*worker
 }
 
 func startLab(t *testing.T, s setup, server string) *lab {
-	network, err := lan.NewSwitch(members+1, 1)
+	network, err := faultlab.NewSwitch(members+1, 1)
 	harness.Must(t, err)
 	t.Cleanup(network.Close)
 	l := &lab{setup: s, server: server, network: network}

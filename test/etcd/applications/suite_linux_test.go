@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
@@ -168,7 +168,7 @@ type worker struct {
 }
 
 func (w *worker) runJobs(ctx context.Context) {
-	for n := 1; retry.For(ctx, jobInterval); n++ {
+	for n := 1; wait.For(ctx, jobInterval); n++ {
 		w.resting.Lock()
 		w.mu.Lock()
 		w.begun = n

@@ -15,8 +15,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/internal/util/retry"
-	"github.com/kvorum/kvorum/internal/verify/faultlab/lan"
+	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/internal/verify/faultlab"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -79,7 +79,7 @@ func pause(selected selector) fault {
 		for _, m := range members {
 			must(r.T, m.Pause())
 		}
-		retry.For(r.Ctx, outageTime)
+		wait.For(r.Ctx, outageTime)
 		r.awaitWritesWithout(members, phaseWrites)
 		for _, m := range members {
 			must(r.T, m.Resume())
@@ -107,9 +107,9 @@ func partition(selected selector) fault {
 	return func(r *run) {
 		members := selected(r)
 		r.isolate(members)
-		retry.For(r.Ctx, outageTime)
+		wait.For(r.Ctx, outageTime)
 		r.awaitWritesWithout(members, phaseWrites)
-		r.links.Set(lan.Faults{})
+		r.links.Set(faultlab.LinkFaults{})
 	}
 }
 
@@ -118,8 +118,8 @@ func (r *run) isolate(members []*member) {
 	for _, m := range members {
 		for _, other := range r.Others(members...) {
 			a, b := slices.Index(r.Members, m), slices.Index(r.Members, other)
-			r.links.SetLink(a, b, lan.Faults{Loss: 1})
-			r.links.SetLink(b, a, lan.Faults{Loss: 1})
+			r.links.SetLink(a, b, faultlab.LinkFaults{Loss: 1})
+			r.links.SetLink(b, a, faultlab.LinkFaults{Loss: 1})
 		}
 	}
 }
@@ -132,7 +132,7 @@ func partitionUntilSnapshot(times int) fault {
 			r.isolate(members)
 			r.awaitWritesWithout(members, phaseWrites)
 			r.truncateLogs(r.Others(members...))
-			r.links.Set(lan.Faults{})
+			r.links.Set(faultlab.LinkFaults{})
 			r.AwaitServing(members...)
 		}
 	}
@@ -240,7 +240,7 @@ func (r *run) killDuring(prepare func() func(context.Context) error) {
 		request, done := prepare(), make(chan error, 1)
 		ctx, cancel := context.WithTimeout(r.Ctx, 2*time.Second)
 		go func() { done <- request(ctx) }()
-		retry.For(ctx, time.Duration(r.rng.Int64N(int64(limit))))
+		wait.For(ctx, time.Duration(r.rng.Int64N(int64(limit))))
 		completed := len(done) > 0
 		kill(allMembers)(r)
 		<-done

@@ -16,7 +16,7 @@ import (
 	"go.etcd.io/etcd/tests/v3/robustness/validate"
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
@@ -131,10 +131,10 @@ func (s scenario) run(t *testing.T, kvorum string, seed uint64) validate.Robustn
 		r.prepareTruncation()
 	}
 	r.rng, r.recorder = rng, startRecorder(r.Cluster, w)
-	retry.For(r.Ctx, warmUpTime)
+	wait.For(r.Ctx, warmUpTime)
 	r.awaitWrites(r.Members[0], phaseWrites)
 	s.fault(r)
-	retry.For(r.Ctx, reconnectTime)
+	wait.For(r.Ctx, reconnectTime)
 	for _, m := range r.Members {
 		r.awaitWrites(m, phaseWrites/int64(len(r.Members)))
 	}

@@ -9,8 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/verify/faultlab/disk"
-	"github.com/kvorum/kvorum/internal/verify/faultlab/lan"
+	"github.com/kvorum/kvorum/internal/verify/faultlab"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/test/harness"
 )
@@ -44,8 +43,8 @@ type run struct {
 	setup
 	rng      *rand.Rand
 	kvorum   string
-	links    *lan.Switch
-	disks    map[*member]*disk.Volume
+	links    *faultlab.Switch
+	disks    map[*member]*faultlab.Volume
 	recorder *recorder
 	// voters is the initial membership.
 	voters []group.MemberID
@@ -55,7 +54,7 @@ type run struct {
 type member = harness.Member
 
 func (s setup) start(t *testing.T, kvorum string) *run {
-	r := &run{setup: s, kvorum: kvorum, disks: map[*member]*disk.Volume{}}
+	r := &run{setup: s, kvorum: kvorum, disks: map[*member]*faultlab.Volume{}}
 	cfg := harness.Config{
 		Size: s.size, Program: []string{kvorum, "serve"}, SeparateHosts: s.logical,
 		Flags: slices.Concat(commonFlags, s.flags), Args: r.args,

@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
@@ -111,7 +111,7 @@ func (r *recorder) startWatches() {
 		c := r.newClient(m.Endpoint())
 		running.Go(func() { runWatch(ctx, c, &r.watched[i]) })
 		running.Go(func() {
-			for retry.For(ctx, progressInterval) {
+			for wait.For(ctx, progressInterval) {
 				_ = c.RequestProgress(ctx) // the member may be down
 			}
 		})
@@ -120,7 +120,7 @@ func (r *recorder) startWatches() {
 
 // runWatch watches all keys, and resumes after a compaction or an error.
 func runWatch(ctx context.Context, c *client.RecordingClient, watched *atomic.Int64) {
-	for next := int64(2); retry.For(ctx, harness.DefaultPoll.Interval); {
+	for next := int64(2); wait.For(ctx, harness.DefaultPoll.Interval); {
 		for resp := range c.Watch(ctx, "", next, true, true, false) {
 			next = max(next, resp.CompactRevision)
 			if n := len(resp.Events); n > 0 {

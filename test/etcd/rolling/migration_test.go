@@ -15,7 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // The methods of replacing a member.
@@ -262,17 +262,17 @@ func (m *migration) reach(point string) {
 		delay /= 50
 		m.waitCutover()
 	}
-	retry.For(m.Ctx, delay)
+	wait.For(m.Ctx, delay)
 	length := electionTimeout/2 + time.Duration(m.rng.Int64N(int64(3*electionTimeout)))
 	m.logf("%s of %s for %v, %s", m.fault, victim.Name, length, point)
 	m.during(func() {
 		if m.fault == "partition" {
 			defer m.network.isolate(victim.Member)()
-			retry.For(m.Ctx, length)
+			wait.For(m.Ctx, length)
 			return
 		}
 		must(m.T, victim.Kill())
-		retry.For(m.Ctx, length)
+		wait.For(m.Ctx, length)
 		must(m.T, victim.Start())
 	})
 }
@@ -288,7 +288,7 @@ func (m *migration) waitCutover() {
 		}
 		maintenance := member.Maintenance()
 		m.running.Go(func() {
-			for retry.For(ctx, 2*time.Millisecond) {
+			for wait.For(ctx, 2*time.Millisecond) {
 				if s, err := maintenance.Status(ctx, ""); err == nil {
 					p, ok := memberspb.MigrationOf((*pb.StatusResponse)(s))
 					if ok && p.Phase != memberspb.PhaseFollowing {

@@ -17,7 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
@@ -86,7 +86,7 @@ func (c *rollout) observe() *observer {
 // resumes it on other members; it is created again only if its auth token is rejected, or if the
 // login that precedes the watch fails during an election.
 func (o *observer) runWatch(ctx context.Context, client *clientv3.Client) {
-	for ; ctx.Err() == nil; retry.For(ctx, 100*time.Millisecond) {
+	for ; ctx.Err() == nil; wait.For(ctx, 100*time.Millisecond) {
 		watcher := clientv3.NewWatcher(client)
 		for resp := range watcher.Watch(ctx, "", clientv3.WithPrefix(),
 			clientv3.WithRev(o.watched.Load()+1)) {
@@ -124,7 +124,7 @@ func (o *observer) runLease(ctx context.Context, client *clientv3.Client) {
 	var id clientv3.LeaseID
 	var renewed time.Time
 	var etcdRan, overdueOnEtcd bool // etcdRan refers to the time since the last renewal was sent
-	for ; ctx.Err() == nil; retry.For(ctx, renewInterval) {
+	for ; ctx.Err() == nil; wait.For(ctx, renewInterval) {
 		attempt, cancel := context.WithTimeout(ctx, 2*renewInterval)
 		sent, etcdRuns := time.Now(), o.etcdProcesses.Load() > 0
 		etcdRan = etcdRan || etcdRuns

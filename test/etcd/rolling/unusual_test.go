@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/internal/util/laxproto"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // rawCodec sends bytes as they are, and discards the response.
@@ -135,7 +135,7 @@ func TestUnusualRequests(t *testing.T) {
 					continue // sample a suffix that this member accepts and the other does not
 				}
 				for _, r := range requests {
-					data := append(ok(laxproto.Marshal(r.Message))(t), suffix...)
+					data := append(ok(wire.MarshalLax(r.Message))(t), suffix...)
 					for _, conn := range []*grpc.ClientConn{anonymous, root} {
 						ctx, cancel := context.WithTimeout(c.Ctx, *stepMax/10)
 						_ = conn.Invoke(ctx, "/etcdserverpb."+r.method, data, nil,

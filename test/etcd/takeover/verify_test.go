@@ -9,7 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
@@ -51,7 +51,7 @@ func (e *expected) check(t *testing.T, c *harness.Cluster) {
 		if len(hashes) == 1 {
 			return
 		}
-		if !retry.For(ctx, 50*time.Millisecond) {
+		if !wait.For(ctx, 50*time.Millisecond) {
 			t.Fatalf("the members have different keys at revision %d: hashes %v",
 				put.Header.Revision, hashes)
 		}

@@ -14,7 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
@@ -138,7 +138,7 @@ func put(t *testing.T, clients []*clientv3.Client, writers, rate int) float64 {
 		Writers: writers, Write: func(ctx context.Context, w, n int) (harness.Write, error) {
 			if rate > 0 {
 				due := time.Duration(n*writers+w) * time.Second / time.Duration(rate)
-				retry.For(ctx, due-time.Since(began))
+				wait.For(ctx, due-time.Since(began))
 			}
 			_, err := clients[w%len(clients)].Put(ctx, fmt.Sprint("put/", w, "/", n%100), value)
 			return harness.Write{}, err

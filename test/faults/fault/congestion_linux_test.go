@@ -14,8 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/kvorum/kvorum/internal/verify/faultlab/disk"
-	"github.com/kvorum/kvorum/internal/verify/faultlab/lan"
+	"github.com/kvorum/kvorum/internal/verify/faultlab"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
@@ -32,8 +31,8 @@ func requireHeavy(t *testing.T) {
 // congestion slows down the links and disks of a cluster.
 type congestion struct {
 	*trial
-	network          *lan.Switch
-	disks            []*disk.Disk
+	network          *faultlab.Switch
+	disks            []*faultlab.Disk
 	leader, follower int
 	term             uint64
 }
@@ -54,9 +53,9 @@ func startCongestion(t *testing.T) *congestion {
 }
 
 func (c *congestion) heal() {
-	c.network.Set(lan.Faults{})
+	c.network.Set(faultlab.LinkFaults{})
 	for _, d := range c.disks {
-		d.Set(disk.Faults{})
+		d.Set(faultlab.DiskFaults{})
 	}
 }
 
@@ -89,8 +88,8 @@ func TestManyLeases(t *testing.T) {
 	for _, syncTime := range []time.Duration{0, 200 * time.Millisecond} {
 		t.Run(fmt.Sprintf("round trip %v, syncs %v", 2*oneWay, syncTime), func(t *testing.T) {
 			c := startCongestion(t)
-			c.network.Set(lan.Faults{DelayLeast: oneWay, DelayMost: oneWay})
-			c.disks[c.leader].Set(disk.Faults{SlowSync: syncTime})
+			c.network.Set(faultlab.LinkFaults{DelayLeast: oneWay, DelayMost: oneWay})
+			c.disks[c.leader].Set(faultlab.DiskFaults{SlowSync: syncTime})
 			var lost atomic.Int64
 			for _, m := range []int{c.leader, c.follower} {
 				client := clientv3.NewCtxClient(t.Context(), clientv3.WithZapLogger(zap.NewNop()))
@@ -142,11 +141,11 @@ func TestRetriesDoNotAmplify(t *testing.T) {
 	const values, valueBytes = 60, 100_000
 	for name, slowDown := range map[string]func(*congestion){
 		"narrow link": func(c *congestion) {
-			c.network.SetLink(c.follower, c.leader, lan.Faults{BytesPerSecond: 2e6})
-			c.network.SetLink(c.leader, c.follower, lan.Faults{BytesPerSecond: 2e6})
+			c.network.SetLink(c.follower, c.leader, faultlab.LinkFaults{BytesPerSecond: 2e6})
+			c.network.SetLink(c.leader, c.follower, faultlab.LinkFaults{BytesPerSecond: 2e6})
 		},
 		"stalled disk": func(c *congestion) {
-			c.disks[c.follower].Set(disk.Faults{Stalled: true})
+			c.disks[c.follower].Set(faultlab.DiskFaults{Stalled: true})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/verify/faultlab/disk"
+	"github.com/kvorum/kvorum/internal/verify/faultlab"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
@@ -33,7 +33,7 @@ func TestPowerCuts(t *testing.T) {
 
 // mountVolumes gives each member its own file system, whose power killMember then cuts.
 func (b *trial) mountVolumes(options string) {
-	volumes := map[*harness.Member]*disk.Volume{}
+	volumes := map[*harness.Member]*faultlab.Volume{}
 	for _, m := range b.Members {
 		volumes[m] = b.MountVolume(m.Dir, options)
 	}
@@ -43,13 +43,13 @@ func (b *trial) mountVolumes(options string) {
 }
 
 // mountFaulty mounts the directory below at dir, with a file system that can be slow or fail.
-func (b *trial) mountFaulty(below, dir string) *disk.Disk {
+func (b *trial) mountFaulty(below, dir string) *faultlab.Disk {
 	must(b.T, errors.Join(os.MkdirAll(below, 0o700), os.MkdirAll(dir, 0o700)))
-	d, err := disk.Mount(below, dir)
+	d, err := faultlab.MountDisk(below, dir)
 	if err != nil {
 		b.T.Skipf("SKIPPED: %v", err)
 	}
 	b.Release(d.Close)
-	b.T.Cleanup(func() { d.Set(disk.Faults{}) }) // a process that is blocked on it cannot exit
+	b.T.Cleanup(func() { d.Set(faultlab.DiskFaults{}) }) // a process that is blocked on it cannot exit
 	return d
 }

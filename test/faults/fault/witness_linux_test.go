@@ -15,7 +15,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 var (
@@ -137,7 +137,7 @@ func TestWitness(t *testing.T) {
 			l.fault, a = fault.name+", follower", 1-leader
 		}
 		if count%len(witnessFaults) == 0 { // the faults that are timed require a working witness
-			retry.For(t.Context(), time.Until(l.crashed.Add(l.witness.warmUp)))
+			wait.For(t.Context(), time.Until(l.crashed.Add(l.witness.warmUp)))
 		}
 		began := time.Now()
 		l.must(context.Cause(l.Ctx))
@@ -170,7 +170,7 @@ func (l *witnessLab) loseBoth(a, b int) {
 	l.cutPower(b)
 }
 
-func (l *witnessLab) hold() { retry.For(l.T.Context(), holdFor) }
+func (l *witnessLab) hold() { wait.For(l.T.Context(), holdFor) }
 
 // measure records the time from the start of inject until one of the members acknowledges a write.
 // The first write follows after probeInterval, because a signal takes a moment to stop a process.
@@ -178,7 +178,7 @@ func (l *witnessLab) measure(inject func(), members ...int) {
 	l.T.Helper()
 	began := time.Now()
 	inject()
-	retry.For(l.T.Context(), probeInterval)
+	wait.For(l.T.Context(), probeInterval)
 	l.resumed[l.fault] = append(l.resumed[l.fault], l.awaitWrite(members...).Sub(began))
 }
 
@@ -203,10 +203,10 @@ func (l *witnessLab) firstWrite(timeout time.Duration, members []int) (at time.T
 	ctx, cancel := context.WithTimeout(l.T.Context(), timeout)
 	defer cancel()
 	succeed := sync.OnceFunc(func() { at = time.Now(); cancel() })
-	var wait sync.WaitGroup
-	for again := true; again; again = retry.For(ctx, probeInterval) {
+	var all sync.WaitGroup
+	for again := true; again; again = wait.For(ctx, probeInterval) {
 		for _, m := range members {
-			wait.Go(func() {
+			all.Go(func() {
 				ctx, cancel := context.WithTimeout(ctx, writeMax)
 				defer cancel()
 				if _, err := pb.NewKVClient(l.conns[m]).Put(ctx, probePut); err == nil {
@@ -215,7 +215,7 @@ func (l *witnessLab) firstWrite(timeout time.Duration, members []int) (at time.T
 			})
 		}
 	}
-	wait.Wait()
+	all.Wait()
 	return at
 }
 

@@ -17,7 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/cli"
-	"github.com/kvorum/kvorum/internal/util/filelock"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/test/harness"
 	"github.com/kvorum/kvorum/test/harness/simos"
 )
@@ -87,7 +87,7 @@ func printLog(path string, data []byte) {
 type kernelLocks struct{ vfs.FS }
 
 func (kernelLocks) Lock(path string) (io.Closer, error) {
-	return filelock.Open(path, os.O_RDWR|os.O_CREATE, filelock.POSIX)
+	return disk.OpenLocked(path, os.O_RDWR|os.O_CREATE, disk.POSIX)
 }
 
 // copyTree is "cp -a".

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/test/harness/simos"
 )
 
@@ -106,7 +106,7 @@ func DelaySyncs(limit time.Duration) startFunc {
 		lasting, end := context.WithCancel(context.Background())
 		m.BeforeOp = func(op simos.Op, _ string) syscall.Errno {
 			if op == simos.OpSync {
-				retry.For(lasting, rand.N(limit))
+				wait.For(lasting, rand.N(limit))
 			}
 			return 0
 		}

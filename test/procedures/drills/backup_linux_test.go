@@ -12,7 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
@@ -92,7 +92,7 @@ func followChanges(d *drill) {
 	ctx, cancel := context.WithCancel(d.Ctx)
 	defer cancel()
 	go func() {
-		for retry.For(ctx, restartInterval) {
+		for wait.For(ctx, restartInterval) {
 			_, err := harness.Run(d.Command(ctx, append([]string{d.binary}, d.at(d.root, "changes",
 				"--to="+d.path("changes"), fmt.Sprint("--rev=", from),
 				"--archive="+d.path("archive"))...)...))
@@ -226,15 +226,15 @@ func (d *drill) archivePoint() (flag string) {
 	d.awaitArchive()
 	d.backUpUnderLoad(func() {
 		began := time.Now()
-		retry.For(d.Ctx, pointMargin)
+		wait.For(d.Ctx, pointMargin)
 		point := time.Now()
 		d.awaitArchiveState(func(a memberspb.Archive) bool { return a.To.After(point) })
 		if d.disturbedSince(began) { // a restart gives its own time to unarchived writes
-			retry.For(d.Ctx, pointMargin)
+			wait.For(d.Ctx, pointMargin)
 			point = time.Now()
 		}
 		flag = "--at=" + point.UTC().Format(time.RFC3339Nano)
-		retry.For(d.Ctx, pointMargin)
+		wait.For(d.Ctx, pointMargin)
 	})
 	d.verifyArchive()
 	return flag
@@ -249,7 +249,7 @@ func (d *drill) verifyArchive() {
 
 // awaitArchive waits until the archive has every change. The clients must be stopped.
 func (d *drill) awaitArchive() {
-	retry.For(d.Ctx, pointMargin) // the lag has the same accuracy
+	wait.For(d.Ctx, pointMargin) // the lag has the same accuracy
 	d.awaitArchiveState(func(a memberspb.Archive) bool { return a.LagSeconds == 0 })
 }
 
@@ -279,7 +279,7 @@ func restoreKeys(d *drill) {
 	d.awaitArchive()
 	point := time.Now()
 	d.awaitArchiveState(func(a memberspb.Archive) bool { return a.To.After(point) })
-	retry.For(d.Ctx, pointMargin)
+	wait.For(d.Ctx, pointMargin)
 	for _, s := range d.stores {
 		d.put(s, ownerKey, "mistake")
 	}
@@ -373,7 +373,7 @@ func machineImages(d *drill) {
 	release := d.holdFaults()
 	for _, m := range d.Members {
 		d.boot(m)
-		retry.For(d.Ctx, bootInterval)
+		wait.For(d.Ctx, bootInterval)
 	}
 	d.awaitWritable()
 	if release(); d.voters == 2 {

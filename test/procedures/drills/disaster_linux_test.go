@@ -17,7 +17,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
@@ -130,7 +130,7 @@ func recoverDuringJoin(d *drill) {
 	d.lose(joiner)
 	d.boot(joiner)
 	joiner.AwaitLog("joining an existing cluster")
-	retry.For(d.Ctx, rand.N(6*time.Second))
+	wait.For(d.Ctx, rand.N(6*time.Second))
 	d.crash(d.Others(joiner)...)
 	d.Wipe(d.Others(joiner, survivor)...)
 	delete(d.enabled, joiner)

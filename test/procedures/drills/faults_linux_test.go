@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/test/harness"
 	"github.com/kvorum/kvorum/test/harness/simos"
 	"github.com/kvorum/kvorum/test/harness/simrun"
@@ -82,7 +82,7 @@ func (d *drill) strike(f fault) {
 	member := d.Members[(f.machine-1)%len(d.Members)]
 	m := d.machine(member)
 	for d.faults.holds > 0 || slices.Contains(d.faults.struck, m) {
-		if !retry.For(d.Ctx, f.delay+time.Millisecond) {
+		if !wait.For(d.Ctx, f.delay+time.Millisecond) {
 			return
 		}
 	}
@@ -103,7 +103,7 @@ func (d *drill) strike(f fault) {
 	d.faults.struck = slices.DeleteFunc(d.faults.struck,
 		func(s *simos.Machine) bool { return s == m })
 	d.transcript.Println("FAULT", f.kind.Name, "on", member.Name, "ends")
-	for d.disturbedSince(time.Now()) && retry.For(d.Ctx, d.Poll.Interval) {
+	for d.disturbedSince(time.Now()) && wait.For(d.Ctx, d.Poll.Interval) {
 		d.supervise()
 	}
 }
@@ -128,7 +128,7 @@ func (d *drill) checkResponds(ctx context.Context, m *harness.Member) {
 		_, err := m.Get(ctx, path)
 		return err
 	}
-	for pid := m.PID(); retry.For(ctx, 2*time.Second); {
+	for pid := m.PID(); wait.For(ctx, 2*time.Second); {
 		if get("/version") == nil && errors.Is(get("/metrics"), context.DeadlineExceeded) &&
 			get("/version") == nil && m.PID() == pid {
 			panic(m.Name + " serves no metrics while its disk hangs") // the stacks show why
@@ -150,14 +150,14 @@ func (d *drill) checkStatus(ctx context.Context) {
 		client := d.connect(d.root.admin, endpoint)
 		go func() {
 			defer client.Close()
-			for retry.For(ctx, time.Second/2) {
+			for wait.For(ctx, time.Second/2) {
 				if _, err := client.Delete(ctx, "absent"); err == nil || d.root.load != load {
 					cancel()
 				}
 			}
 		}()
 	}
-	if retry.For(ctx, 10*time.Second) && status.Run() == nil && retry.For(ctx, 2*time.Second) {
+	if wait.For(ctx, 10*time.Second) && status.Run() == nil && wait.For(ctx, 2*time.Second) {
 		d.T.Fatal("kvorum status succeeds, although no write has for ten seconds")
 	}
 }
@@ -173,6 +173,6 @@ func (d *drill) holdFaults() (release func()) {
 		return func() {}
 	}
 	d.faults.holds++
-	retry.For(d.Ctx, time.Until(d.faults.calmAt))
+	wait.For(d.Ctx, time.Until(d.faults.calmAt))
 	return func() { d.faults.holds-- }
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
@@ -118,7 +118,7 @@ func expireCertificates(d *drill) {
 	d.stopClients()
 	d.crash(d.Members...)
 	release()
-	retry.For(d.Ctx, validity)
+	wait.For(d.Ctx, validity)
 	d.boot(d.Members...)
 	d.expectUnhealthy("the expiry of all certificates")
 	d.run("init", d.prod(""), "--renew")

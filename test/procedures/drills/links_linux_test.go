@@ -13,7 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum/internal/member/health"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/test/harness"
 	"github.com/kvorum/kvorum/test/harness/simos"
 )
@@ -118,7 +118,7 @@ func (d *drill) checkWritesResume(s *store, via *harness.Member) {
 		if err == nil {
 			acknowledged = time.Now()
 		}
-		retry.For(d.Ctx, time.Second/4)
+		wait.For(d.Ctx, time.Second/4)
 	}
 }
 
@@ -160,14 +160,14 @@ func busyMachines(d *drill) {
 		switch rand.N(10) {
 		case 0:
 			d.crash(m)
-			retry.For(d.Ctx, rand.N(20*time.Second))
+			wait.For(d.Ctx, rand.N(20*time.Second))
 			d.boot(m)
 		default:
 			d.machine(m).Signal(syscall.SIGSTOP)
-			retry.For(d.Ctx, rand.N(rand.N(15*time.Second)+1))
+			wait.For(d.Ctx, rand.N(rand.N(15*time.Second)+1))
 			d.machine(m).Signal(syscall.SIGCONT)
 		}
-		retry.For(d.Ctx, rand.N(rand.N(5*time.Second)+1))
+		wait.For(d.Ctx, rand.N(rand.N(5*time.Second)+1))
 		for _, m := range d.Members {
 			if line := linkWarning.FindString(m.Logged()); line != "" {
 				d.T.Fatalf("%s blames the network: %s", m.Name, line)

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
@@ -114,7 +114,7 @@ func twoRoots(d *drill) {
 	d.start(mistaken)
 	d.admin(oneOf([]string{"cluster", "delete", d.tenants()[0].id, "--keep=1s"},
 		[]string{"cluster", "update", "blog", "--auto-compaction-retention=1s"})...)
-	retry.For(d.Ctx, mistakeTime)
+	wait.For(d.Ctx, mistakeTime)
 	d.stop(mistaken)
 	d.start(d.Others(mistaken)...)
 	d.writeToAll()
@@ -182,7 +182,7 @@ func busyPort(d *drill) {
 	other, err := net.Listen("tcp", net.JoinHostPort(host, port))
 	d.must(err)
 	d.boot(d.Members...)
-	retry.For(d.Ctx, oneOf(0, time.Minute))
+	wait.For(d.Ctx, oneOf(0, time.Minute))
 	d.must(other.Close())
 	copied := &store{port: port, admin: s.admin}
 	if owner := d.awaitCommand(d.at(copied, "get", ownerKey)...); !strings.Contains(owner, s.name) {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/client/keyspb"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
@@ -171,7 +171,7 @@ func (d *drill) watchReads(m *harness.Member) (stop func()) {
 		last, client := s.writes[len(s.writes)-1], d.connect(s.admin, d.endpoint(s, m))
 		readers.Go(func() {
 			defer client.Close()
-			for retry.For(ctx, d.Poll.Interval) {
+			for wait.For(ctx, d.Poll.Interval) {
 				if resp, err := client.Get(ctx, last.Key); err == nil && resp.Count == 0 {
 					d.T.Errorf("%s serves %s at revision %d, without the write of revision %d",
 						m.Name, s.name, resp.Header.Revision, last.Revision)

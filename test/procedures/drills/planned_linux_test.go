@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/test/harness"
 	"github.com/kvorum/kvorum/test/harness/simrun"
 )
@@ -222,10 +222,10 @@ func routine(d *drill) {
 			work = []string{"leader", "transfer", "--any"}
 		}
 		done := d.begin(d.at(d.root, work...)...)
-		retry.For(d.Ctx, rand.N(1+rand.N(40*time.Millisecond)))
+		wait.For(d.Ctx, rand.N(1+rand.N(40*time.Millisecond)))
 		d.expectHealthy()
 		d.finish(done)
-		retry.For(d.Ctx, 2*time.Second)
+		wait.For(d.Ctx, 2*time.Second)
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/test/harness"
 	"github.com/kvorum/kvorum/test/harness/simrun"
 )
@@ -66,7 +66,7 @@ func (d *drill) startCallFault() {
 	go func() {
 		<-d.faults.call.Struck
 		d.transcript.Println("FAULT", d.faults.call.Call.Name, d.faults.call.Call.Path)
-		for d.disturbedSince(time.Now()) && retry.For(d.Ctx, d.Poll.Interval) {
+		for d.disturbedSince(time.Now()) && wait.For(d.Ctx, d.Poll.Interval) {
 			d.supervise()
 			d.restartIfAdvised()
 		}

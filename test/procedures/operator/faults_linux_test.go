@@ -6,7 +6,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/test/harness/simrun"
 )
 
@@ -31,11 +31,11 @@ func (r *runner) disturb(machines Machines) {
 		ended := make(chan struct{}, 1)
 		time.AfterFunc(rand.N(time.Second), func() {
 			end := fault.Start(target)
-			retry.For(r.ctx, rand.N(8*time.Second))
+			wait.For(r.ctx, rand.N(8*time.Second))
 			end()
 			ended <- struct{}{}
 		})
-		for len(ended) == 0 && retry.For(r.ctx, rand.N(200*time.Millisecond)) {
+		for len(ended) == 0 && wait.For(r.ctx, rand.N(200*time.Millisecond)) {
 			to, w := all[rand.N(len(all))], r.oracle.Send()
 			if r.put(r.ctx, to, "w/"+token(w), []byte(token(w))) == nil {
 				r.oracle.Acknowledge(to, w)

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
@@ -358,7 +358,7 @@ func (r *runner) fillDisks(machines Machines) {
 		})
 	}
 	// Members notice free space only periodically.
-	for end := time.Now().Add(r.settle); time.Now().Before(end) && retry.For(r.ctx, r.settle/8); {
+	for end := time.Now().Add(r.settle); time.Now().Before(end) && wait.For(r.ctx, r.settle/8); {
 		r.verify()
 	}
 }

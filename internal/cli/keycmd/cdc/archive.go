@@ -17,9 +17,9 @@ import (
 
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/archive"
 	archiveat "github.com/kvorum/kvorum/replica/archive/place"
 )
@@ -58,7 +58,7 @@ var errNoTempDir = errors.New("cannot create a temporary directory")
 // help. An error requires action by the user.
 func (s *source) emitArchived(ctx context.Context, compacted int64) (bool, error) {
 	missing := false
-	backoff := retry.Backoff{Min: retryDelay, Max: maxBackoff}
+	backoff := wait.Backoff{Min: retryDelay, Max: maxBackoff}
 	for {
 		err := s.replayArchive(ctx, compacted)
 		switch {
@@ -78,7 +78,7 @@ func (s *source) emitArchived(ctx context.Context, compacted int64) (bool, error
 		}
 		pause := backoff.Next()
 		s.note("%v; retrying in %v", err, pause)
-		if !retry.For(ctx, pause) {
+		if !wait.For(ctx, pause) {
 			return true, nil
 		}
 	}
@@ -155,7 +155,7 @@ func (s *source) awaitArchive(
 ) (*archive.Catalog, error) {
 	var until archive.Mark
 	began, notified := time.Now(), false
-	backoff := retry.Backoff{Min: retryDelay, Max: archiveNoticeDelay}
+	backoff := wait.Backoff{Min: retryDelay, Max: archiveNoticeDelay}
 	for moved := began; ; {
 		c, err := load()
 		if err != nil {

@@ -5,7 +5,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -61,7 +61,7 @@ func (b *backlog) put(ctx context.Context, p chunk) error {
 		}
 		b.mu.Unlock()
 		if fits {
-			chans.Signal(b.nonEmpty)
+			wait.Signal(b.nonEmpty)
 			return nil
 		}
 		select {
@@ -93,6 +93,6 @@ func (b *backlog) take(limit int) (chunk, bool) {
 	clear(b.chunks[:n])
 	b.chunks = b.chunks[n:]
 	b.bytes -= len(all.lines)
-	chans.Signal(b.notFull)
+	wait.Signal(b.notFull)
 	return all, true
 }

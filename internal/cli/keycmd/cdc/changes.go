@@ -15,10 +15,10 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/session"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -166,7 +166,7 @@ func (f Flags) Run(
 		default:
 			return err
 		}
-		if !retry.For(ctx, retryDelay) {
+		if !wait.For(ctx, retryDelay) {
 			return nil
 		}
 	}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -62,7 +62,7 @@ func openFile(path string) (*file, error) {
 	case out.revision > 0:
 		err = out.readLatest()
 	default:
-		err = durable.SyncDir(vfs.Default, filepath.Dir(path))
+		err = disk.SyncDir(vfs.Default, filepath.Dir(path))
 		if errors.Is(err, fs.ErrPermission) {
 			err = nil // a directory can be writable without being readable
 		}

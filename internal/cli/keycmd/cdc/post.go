@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -58,7 +58,7 @@ func newPost(u *url.URL, f Flags, note func(string, ...any)) *post {
 }
 
 func (p *post) deliver(ctx context.Context, lines []byte) error {
-	backoff, failing := retry.Backoff{Min: minBackoff, Max: maxBackoff}, false
+	backoff, failing := wait.Backoff{Min: minBackoff, Max: maxBackoff}, false
 	for len(lines) > 0 {
 		body := p.splitter.next(lines)
 		err := p.once(ctx, body)
@@ -83,7 +83,7 @@ func (p *post) deliver(ctx context.Context, lines []byte) error {
 		}
 		pause := backoff.Next()
 		p.note("delivery to %s failed: %v; retrying in %v", p.shownURL(), err, pause)
-		if !retry.For(ctx, pause) {
+		if !wait.For(ctx, pause) {
 			return ctx.Err()
 		}
 		failing = true

@@ -7,8 +7,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // progress is what this process has delivered. It survives the loss of a session, and
@@ -206,7 +206,7 @@ func (d *delivery) wasRestored(ctx context.Context, stored *position) (bool, err
 		if now.Header.GetRevision() >= stored.modRevision {
 			return now.RaftIndex < stored.RaftIndex || now.RaftTerm < stored.RaftTerm, nil
 		}
-		if !retry.For(ctx, 100*time.Millisecond) {
+		if !wait.For(ctx, 100*time.Millisecond) {
 			return false, context.Cause(ctx)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/keyspb"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -97,7 +97,7 @@ func (s *source) run(ctx context.Context) error {
 				s.next)
 		case isRetryable(err):
 			s.note("%v; retrying", err)
-			if !retry.For(ctx, retryDelay) {
+			if !wait.For(ctx, retryDelay) {
 				return ctx.Err()
 			}
 		default:

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
 	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // The bounds of the backoff with which a pipe is polled until it is empty.
@@ -78,7 +78,7 @@ func (d *delivery) openStream(ctx context.Context) (*stream, error) {
 		if !waiting {
 			d.note("waiting for a reader to open %s", d.To)
 		}
-		if !retry.For(ctx, drainPollMax) {
+		if !wait.For(ctx, drainPollMax) {
 			return nil, context.Cause(ctx)
 		}
 	}
@@ -149,7 +149,7 @@ func wholeLines(lines []byte, maxBytes int) int {
 }
 
 func (s *stream) awaitDrained(ctx context.Context) error {
-	backoff := retry.Backoff{Min: drainPollMin, Max: drainPollMax}
+	backoff := wait.Backoff{Min: drainPollMin, Max: drainPollMax}
 	for {
 		unread, closed, err := pipeState(s.file)
 		switch {

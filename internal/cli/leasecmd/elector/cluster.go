@@ -11,8 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/session"
-	"github.com/kvorum/kvorum/internal/util/chans"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Cluster is a Backend that stores an election in a Kvorum or etcd cluster. It is the same election
@@ -94,7 +93,7 @@ func (c Cluster) waitElected(ctx context.Context, o *clusterLeadership, self Can
 		case err != nil:
 			return fmt.Errorf("failed to list the other candidates: %w", err)
 		case now.elected: // the previous leader has not stepped down yet; see Cluster
-			retry.For(ctx, retryAfter)
+			wait.For(ctx, retryAfter)
 		case now.higher != nil:
 			if err := turn.Leave(ctx); err != nil {
 				return err
@@ -220,7 +219,7 @@ func (c Cluster) waitForHigher(
 			return higher
 		}
 		// The watch cannot be resumed, so list the current candidates.
-		if !retry.For(ctx, retryAfter) {
+		if !wait.For(ctx, retryAfter) {
 			return nil
 		}
 		now, err := c.listCandidates(ctx, self)
@@ -291,7 +290,7 @@ func (o *clusterLeadership) Until() time.Time      { return o.session.Until() }
 func (o *clusterLeadership) Lost() <-chan struct{} { return o.lost }
 
 func (o *clusterLeadership) Err() error {
-	if chans.IsClosed(o.lost) {
+	if wait.IsClosed(o.lost) {
 		return o.err
 	}
 	return nil
@@ -308,6 +307,6 @@ func (o *clusterLeadership) Resign() error {
 		if err == nil || !time.Now().Before(last) || !time.Now().Before(o.Until()) {
 			return err
 		}
-		retry.For(context.Background(), retryAfter)
+		wait.For(context.Background(), retryAfter)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Config configures an Elector.
@@ -124,7 +124,7 @@ func (e *Elector) Run(ctx context.Context) error {
 			return nil
 		case err != nil:
 			warning.warn(err)
-			retry.For(ctx, retryAfter)
+			wait.For(ctx, retryAfter)
 		}
 	}
 }
@@ -146,7 +146,7 @@ func (e *Elector) runObserver(ctx context.Context) {
 		})
 		if ctx.Err() == nil {
 			warning.warn(err)
-			retry.For(ctx, retryAfter)
+			wait.For(ctx, retryAfter)
 		}
 	}
 }
@@ -240,7 +240,7 @@ func (e *Elector) once(ctx context.Context) error {
 
 // waitHealthy blocks until this instance is healthy or ctx is canceled.
 func (e *Elector) waitHealthy(ctx context.Context) error {
-	for warning := false; e.cfg.Health != nil; retry.For(ctx, e.cfg.HealthEvery) {
+	for warning := false; e.cfg.Health != nil; wait.For(ctx, e.cfg.HealthEvery) {
 		err := e.cfg.Health(ctx)
 		if err == nil || ctx.Err() != nil {
 			break
@@ -258,7 +258,7 @@ func (e *Elector) runHealth(ctx context.Context, stop context.CancelCauseFunc) {
 	if e.cfg.Health == nil {
 		return
 	}
-	for failed := 0; retry.For(ctx, e.cfg.HealthEvery); {
+	for failed := 0; wait.For(ctx, e.cfg.HealthEvery); {
 		err := e.cfg.Health(ctx)
 		if err == nil || ctx.Err() != nil {
 			failed = 0

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // fakeBackend is an in-memory Backend that uses the test's clock.
@@ -464,7 +464,7 @@ func TestClockAhead(t *testing.T) {
 			_, end := start(p, "a", func(c *Config) {
 				c.Task = func(ctx context.Context, term Term) error {
 					tokens = append(tokens, term.Token)
-					for retry.For(ctx, 10*time.Millisecond) {
+					for wait.For(ctx, 10*time.Millisecond) {
 						if looks && !time.Now().Before(term.Until()) {
 							break
 						}

@@ -12,7 +12,7 @@ import (
 	"os/exec"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/origin"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -56,7 +56,7 @@ func serve(address string, handler http.Handler) (*http.Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	server := &http.Server{Handler: origin.Guard(handler), ReadHeaderTimeout: 10 * time.Second}
+	server := &http.Server{Handler: netutil.GuardOrigin(handler), ReadHeaderTimeout: 10 * time.Second}
 	go func() { _ = server.Serve(listener) }() // returns on Close
 	return server, nil
 }

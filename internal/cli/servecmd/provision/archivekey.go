@@ -9,13 +9,13 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/kvorum/kvorum/internal/util/keyfile"
+	"github.com/kvorum/kvorum/internal/util/secret"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // parseArchiveKeys returns an error for a key file with which a member would not start.
-func parseArchiveKeys(data []byte) (keyfile.File, error) {
-	f, err := keyfile.Parse(string(textutil.DecodeBOM(data)))
+func parseArchiveKeys(data []byte) (secret.KeyFile, error) {
+	f, err := secret.ParseKeyFile(string(textutil.DecodeBOM(data)))
 	if err != nil {
 		return f, err
 	}
@@ -32,7 +32,7 @@ func (d *directory) checkArchiveKeys() error {
 	if isAbsent(err) || d.Settings["archive"] == "" {
 		return nil
 	}
-	var f keyfile.File
+	var f secret.KeyFile
 	if err == nil {
 		f, err = parseArchiveKeys(data)
 	}
@@ -67,17 +67,17 @@ func (d *directory) loadArchiveKeys() ([]byte, error) {
 
 func newArchiveKey() ([]byte, error) {
 	key, err := age.GenerateHybridIdentity()
-	return fmt.Appendf(nil, "%s\n%s\n", keyfile.EncryptedOnly, key), err
+	return fmt.Appendf(nil, "%s\n%s\n", secret.EncryptedOnly, key), err
 }
 
 // retireKeys marks every key of a key file as retired, and keeps its comments.
-func retireKeys(f keyfile.File) (retired []byte) {
+func retireKeys(f secret.KeyFile) (retired []byte) {
 	for line := range strings.Lines(f.Text) {
 		line = strings.TrimSpace(line)
 		if slices.Contains(f.Keys, line) {
-			retired = append(retired, keyfile.DecryptsOnly+"\n"...)
+			retired = append(retired, secret.DecryptsOnly+"\n"...)
 		}
-		if line != keyfile.DecryptsOnly {
+		if line != secret.DecryptsOnly {
 			retired = append(retired, line+"\n"...)
 		}
 	}
@@ -86,15 +86,15 @@ func retireKeys(f keyfile.File) (retired []byte) {
 
 // mergeKeyFiles returns a key file with the keys of all files. A rotation only adds keys, so the
 // file with the most keys is the latest, and decides which ones encrypt.
-func mergeKeyFiles(files []keyfile.File) []byte {
-	latest := slices.MaxFunc(files, func(a, b keyfile.File) int {
+func mergeKeyFiles(files []secret.KeyFile) []byte {
+	latest := slices.MaxFunc(files, func(a, b secret.KeyFile) int {
 		return len(a.Keys) - len(b.Keys)
 	})
 	merged := latest.Text
 	for _, f := range files {
 		for _, key := range f.Keys {
 			if !strings.Contains(merged, key) {
-				merged += fmt.Sprintf("\n%s\n%s\n", keyfile.DecryptsOnly, key)
+				merged += fmt.Sprintf("\n%s\n%s\n", secret.DecryptsOnly, key)
 			}
 		}
 	}
@@ -102,7 +102,7 @@ func mergeKeyFiles(files []keyfile.File) []byte {
 }
 
 // retiredPublicKeys returns the public keys of the retired keys in a file.
-func retiredPublicKeys(f keyfile.File) (keys []string) {
+func retiredPublicKeys(f secret.KeyFile) (keys []string) {
 	for _, secret := range f.Keys {
 		if slices.Contains(f.Active, secret) {
 			continue

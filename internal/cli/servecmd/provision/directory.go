@@ -17,8 +17,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/durable"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -78,7 +78,7 @@ func Apply(dir string, r Request) (Result, error) {
 	if _, err := d.plan(); err != nil { // before the lock creates the directory
 		return Result{}, err
 	}
-	if err := durable.MakeDir(vfs.Default, root); err != nil {
+	if err := disk.MakeDir(vfs.Default, root); err != nil {
 		return Result{}, err
 	}
 	lock, err := vfs.Default.Lock(d.path(".lock"))
@@ -287,7 +287,7 @@ func (d *directory) write(name string, data []byte) error {
 		mode = 0o644
 	}
 	d.result.Written = append(d.result.Written, name)
-	return cmp.Or(os.MkdirAll(filepath.Dir(path), 0o700), durable.WriteOutput(path, data, mode))
+	return cmp.Or(os.MkdirAll(filepath.Dir(path), 0o700), disk.WriteOutput(path, data, mode))
 }
 
 func (d *directory) path(name string) string { return filepath.Join(d.root, name) }

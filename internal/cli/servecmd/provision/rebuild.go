@@ -14,7 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/node/config"
-	"github.com/kvorum/kvorum/internal/util/keyfile"
+	"github.com/kvorum/kvorum/internal/util/secret"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -30,7 +30,7 @@ type memberCopy struct {
 	config *config.Config
 	files  map[string][]byte
 	// keys and entries are the content of archiveKey and revokedFile, if the member has those.
-	keys    *keyfile.File
+	keys    *secret.KeyFile
 	entries map[string]tlsconfig.Entry
 }
 
@@ -304,10 +304,10 @@ func (d *directory) writeCopies() error {
 
 // mergeArchiveKeys adds the keys of the copies to archiveKey.
 func (d *directory) mergeArchiveKeys() error {
-	var files []keyfile.File
+	var files []secret.KeyFile
 	data, err := os.ReadFile(d.path(archiveKey))
 	if err == nil {
-		files = make([]keyfile.File, 1)
+		files = make([]secret.KeyFile, 1)
 		files[0], err = parseArchiveKeys(data)
 	}
 	if err != nil && !isAbsent(err) {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/keyfile"
+	"github.com/kvorum/kvorum/internal/util/secret"
 )
 
 // accepts reports whether a member with the files of one step accepts those of another.
@@ -164,7 +164,7 @@ func TestDamagedFilesChangeNothing(t *testing.T) {
 	}
 }
 
-const decryptOnly = keyfile.DecryptsOnly + "\n"
+const decryptOnly = secret.DecryptsOnly + "\n"
 
 func keysIn(t *testing.T, file string) []string {
 	f, err := parseArchiveKeys([]byte(file))

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/kvorum/kvorum/internal/member/health"
-	"github.com/kvorum/kvorum/internal/util/keyfile"
+	"github.com/kvorum/kvorum/internal/util/secret"
 )
 
 // ReadWithdrawn returns the credentials that a directory has revoked or retired.
@@ -49,10 +49,10 @@ func ReadWithdrawn(dir string) (w health.Withdrawn, _ error) {
 		}
 	}
 	// There may be no backup, or the operator may keep its key offline.
-	var keys keyfile.File
+	var keys secret.KeyFile
 	data, err = readText(d.path(archiveKey))
 	if err == nil {
-		keys, err = keyfile.Parse(string(data))
+		keys, err = secret.ParseKeyFile(string(data))
 	}
 	if err != nil && !isAbsent(err) {
 		return w, d.damaged(archiveKey, err)

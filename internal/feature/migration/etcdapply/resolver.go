@@ -13,7 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
-	"github.com/kvorum/kvorum/internal/util/laxproto"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // ErrAmbiguous describes a request whose outcome depends on etcd's patch release, which etcd
@@ -176,7 +176,7 @@ func (r *Resolver) encode(req *pb.InternalRaftRequest, withReads bool) ([]byte, 
 	// A peer that predates Extension.Replayed checks permissions, and this identity passes them.
 	req.ID, req.Header = 0, &pb.RequestHeader{Username: auth.Root, AuthRevision: math.MaxUint64}
 	command.SetExtension(req, command.Extension{Replayed: true})
-	return laxproto.Marshal(req)
+	return wire.MarshalLax(req)
 }
 
 // reduceReads keeps only the part of each read that can make a transaction fail: its revision.

@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 // This file replaces the database, either with a snapshot from the leader or with a checkpoint of
@@ -38,7 +38,7 @@ func (w *Writer) ReceiveSnapshot(index uint64, from io.Reader) error {
 	}
 	err := w.checkReceived(temp, index)
 	if err == nil {
-		err = durable.Rename(w.fs, temp, w.file(receivedName(index)))
+		err = disk.Rename(w.fs, temp, w.file(receivedName(index)))
 	}
 	if err != nil {
 		_ = w.fs.Remove(temp)

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/internal/util/protofield"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // A WAL record has this framing:
@@ -61,7 +61,7 @@ func frameSizes(length uint64) (message, padding int64) {
 // eachField calls visit for each field of a protobuf message. value is set for a varint field and
 // data for a bytes field. Both are zero for other wire types.
 func eachField(b []byte, visit func(number protowire.Number, value uint64, data []byte)) error {
-	err := protofield.Each(b, func(f protofield.Field) { visit(f.Number, f.Varint, f.Bytes) })
+	err := wire.EachField(b, func(f wire.Field) { visit(f.Number, f.Varint, f.Bytes) })
 	if err != nil {
 		return fmt.Errorf("%w: %w", errMalformed, err)
 	}

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
-	"github.com/kvorum/kvorum/internal/util/laxproto"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // Fields of InternalRaftRequest.
@@ -51,7 +51,7 @@ func DecodeRequest(e *raftpb.Entry) (*pb.InternalRaftRequest, error) {
 	}
 	// Unknown fields inside a request come from a newer client, and etcd ignores them too.
 	req := new(pb.InternalRaftRequest)
-	if laxproto.Unmarshal(e.GetData(), req) != nil || len(req.ProtoReflect().GetUnknown()) > 0 {
+	if wire.UnmarshalLax(e.GetData(), req) != nil || len(req.ProtoReflect().GetUnknown()) > 0 {
 		return nil, unknownEntry(e)
 	}
 	return req, nil

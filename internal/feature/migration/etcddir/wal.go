@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 const (
@@ -114,7 +114,7 @@ func (l *wal) open() error {
 		return err
 	}
 	// A killed process may have left data that was read just now, but is not on the disk yet.
-	return errors.Join(l.tail.Sync(), durable.SyncDir(l.fs, l.dir))
+	return errors.Join(l.tail.Sync(), disk.SyncDir(l.fs, l.dir))
 }
 
 // indexer is a Visitor that records the locations of the entries.
@@ -292,7 +292,7 @@ func (l *wal) cut(index uint64, snapshot *Snapshot) error {
 	if err != nil {
 		return err
 	}
-	err = errors.Join(durable.Rename(l.fs, temp, l.path(next)), l.close())
+	err = errors.Join(disk.Rename(l.fs, temp, l.path(next)), l.close())
 	if l.lock = lock; err != nil {
 		return err
 	}
@@ -357,7 +357,7 @@ func (l *wal) purge(index uint64) error {
 		if err := l.fs.Remove(l.path(l.segments[0])); err != nil {
 			return err
 		}
-		if err := durable.SyncDir(l.fs, l.dir); err != nil {
+		if err := disk.SyncDir(l.fs, l.dir); err != nil {
 			return err
 		}
 		l.segments = l.segments[1:]

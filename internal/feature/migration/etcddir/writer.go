@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
 const (
@@ -95,7 +95,7 @@ func (w *Writer) create(cluster, member uint64) error {
 	if err := w.checkUnused(); err != nil {
 		return err
 	}
-	err = errors.Join(durable.MakeDir(w.fs, w.snap), durable.MakeDir(w.fs, w.wal.dir))
+	err = errors.Join(disk.MakeDir(w.fs, w.snap), disk.MakeDir(w.fs, w.wal.dir))
 	if err != nil {
 		return err
 	}
@@ -288,7 +288,7 @@ func (w *Writer) replaceDatabase(path string) error {
 	}
 	old := w.lock
 	w.lock = lock
-	return errors.Join(durable.Rename(w.fs, path, w.file(database)), closeAll(old))
+	return errors.Join(disk.Rename(w.fs, path, w.file(database)), closeAll(old))
 }
 
 func (w *Writer) readDatabase(path string, read func(*etcdsnap.Reader) error) error {
@@ -315,7 +315,7 @@ func (w *Writer) replaceFile(name string, content io.WriterTo) error {
 	if err := w.writeTemp(temp, content); err != nil {
 		return err
 	}
-	return durable.Rename(w.fs, temp, w.file(name))
+	return disk.Rename(w.fs, temp, w.file(name))
 }
 
 // writeTemp writes and syncs a file, and deletes it after an error.
@@ -360,7 +360,7 @@ func (w *Writer) removeFiles(matches func(name string) bool) error {
 			return err
 		}
 	}
-	return durable.SyncDir(w.fs, w.snap)
+	return disk.SyncDir(w.fs, w.snap)
 }
 
 // createPrivate creates a file that only its owner can read, as etcd does.

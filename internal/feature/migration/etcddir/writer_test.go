@@ -19,7 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
-	"github.com/kvorum/kvorum/internal/testutil/powercut"
+	"github.com/kvorum/kvorum/internal/testutil/faultfs"
 )
 
 const testCluster, testMember = 0xc1, 0xa1
@@ -149,7 +149,7 @@ type crashTest struct {
 
 func TestWriterSurvivesPowerLoss(t *testing.T) {
 	for seed := range uint64(2) {
-		cutter := powercut.New(1)
+		cutter := faultfs.NewCutter(1)
 		c := &crashTest{t: t, rng: rand.New(rand.NewPCG(seed, 0))}
 		c.w = createAndOpen(t, testOptions(cutter.FS()))
 		c.now = model{terms: []uint64{0}}
@@ -292,7 +292,7 @@ func TestCheckpointHidesReplacedEntries(t *testing.T) {
 }
 
 func TestCreateCanBeRepeated(t *testing.T) {
-	cutter := powercut.New(2)
+	cutter := faultfs.NewCutter(2)
 	cutter.Set(func(fs *vfs.MemFS, name string) {
 		err := Create(fs, "d", "", testCluster, testMember)
 		if err != nil && !errors.Is(err, os.ErrExist) {

@@ -20,8 +20,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/internal/util/address"
-	"github.com/kvorum/kvorum/internal/util/dnscache"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // Errors that a peer returns. Their texts are etcd's.
@@ -257,12 +256,12 @@ func newRequest(
 		return nil, fmt.Errorf("invalid peer URL: %w", err)
 	}
 	target := url.URL{Scheme: u.Scheme, Host: u.Host, Path: path}
-	if address.IsSocket(u) {
+	if netutil.IsSocket(u) {
 		target.Scheme = strings.Replace(u.Scheme, "unix", "http", 1)
-		target.Host = hex.EncodeToString([]byte(address.SocketPath(u))) + socketSuffix
+		target.Host = hex.EncodeToString([]byte(netutil.SocketPath(u))) + socketSuffix
 	}
 	req, err := http.NewRequestWithContext(ctx, method, target.String(), body)
-	if err == nil && address.IsSocket(u) {
+	if err == nil && netutil.IsSocket(u) {
 		req.Host = "localhost"
 	}
 	return req, err
@@ -290,7 +289,7 @@ func (c *Client) dial(ctx context.Context, network, addr string) (net.Conn, erro
 	if path, ok := socketPath(host); ok {
 		return new(net.Dialer).DialContext(ctx, "unix", path)
 	}
-	return dnscache.Dial(ctx, &c.dialer, network, addr)
+	return netutil.Dial(ctx, &c.dialer, network, addr)
 }
 
 func (c *Client) dialTLS(ctx context.Context, network, addr string) (net.Conn, error) {

@@ -12,8 +12,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
-	"github.com/kvorum/kvorum/internal/util/origin"
+	"github.com/kvorum/kvorum/internal/util/netutil"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -89,7 +89,7 @@ func (t *Transport) admit(w http.ResponseWriter, r *http.Request, method string)
 	case r.Method != method:
 		h.Set("Allow", method)
 		http.Error(w, "Method Not Allowed", http.StatusMethodNotAllowed)
-	case origin.FromBrowser(r):
+	case netutil.FromBrowser(r):
 		http.Error(w, "browsers may not use the peer protocol", http.StatusBadRequest)
 	case r.Header.Get(clusterHeader) != formatID(t.cfg.Cluster):
 		http.Error(w, "cluster ID mismatch", http.StatusPreconditionFailed) // etcd matches the text
@@ -250,7 +250,7 @@ func (t *Transport) serveStream(w http.ResponseWriter, r *http.Request) {
 			p.release(frame)
 		}
 	}
-	chans.Signal(p.dropped)
+	wait.Signal(p.dropped)
 }
 
 // deadlines limits how long each read and write of a request may take, and interrupts them when a

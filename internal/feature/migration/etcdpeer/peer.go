@@ -12,8 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -125,13 +124,13 @@ func (p *peer) enqueue(frame []byte) {
 		}
 	}
 	p.queuedBytes.Add(-size)
-	chans.Signal(p.dropped)
+	wait.Signal(p.dropped)
 }
 
 // release frees the space of a frame from the queue that has been sent or dropped.
 func (p *peer) release(frame []byte) {
 	if p.queuedBytes.Add(-int64(len(frame))) == 0 {
-		chans.Signal(p.emptied)
+		wait.Signal(p.emptied)
 	}
 }
 
@@ -155,13 +154,13 @@ func (p *peer) attach(kind streamType, cancel context.CancelFunc) (detach func()
 		old.cancel()
 	}
 	p.outgoing[kind] = s
-	chans.Signal(p.streamChanged)
+	wait.Signal(p.streamChanged)
 	return func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if p.outgoing[kind] == s {
 			delete(p.outgoing, kind)
-			chans.Signal(p.streamChanged)
+			wait.Signal(p.streamChanged)
 		}
 	}
 }
@@ -192,7 +191,7 @@ func (p *peer) runPoster() {
 			p.release(frame)
 			if err != nil {
 				p.discardQueue() // otherwise each message would wait for its own timeout
-				chans.Signal(p.dropped)
+				wait.Signal(p.dropped)
 			}
 		}
 	}
@@ -253,7 +252,7 @@ func (p *peer) runReader(kind streamType) {
 		if err := p.readStream(ctx, url, kind); ctx.Err() == nil {
 			p.failed(url, err)
 		}
-		if !retry.For(p.ctx, redialInterval) {
+		if !wait.For(p.ctx, redialInterval) {
 			return
 		}
 	}

@@ -17,7 +17,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -178,14 +178,14 @@ func (t *Transport) learn(id uint64, h http.Header) *peer {
 	if t.listed[id] || t.removed[id] || id == t.cfg.Self || t.ctx.Err() != nil {
 		return t.peers[id]
 	}
-	urls, err := address.ParseURLs(h.Get(peerURLsHeader))
+	urls, err := netutil.ParseURLs(h.Get(peerURLsHeader))
 	if err != nil {
 		return t.peers[id]
 	}
 	if t.peers[id] == nil {
 		t.evictLocked(maxUnlisted - 1)
 	}
-	return t.setURLsLocked(id, address.Strings(urls))
+	return t.setURLsLocked(id, netutil.URLStrings(urls))
 }
 
 func (t *Transport) setURLsLocked(id uint64, urls []string) *peer {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/ops/devcluster"
-	"github.com/kvorum/kvorum/internal/util/dnscache"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // Agent is a member's connection to kvorum up. Its methods are safe for concurrent use.
@@ -47,7 +47,7 @@ func Attach(name string) (*Agent, error) {
 		_ = conn.Close()
 		return nil, fmt.Errorf("failed to attach to kvorum up: %w", err)
 	}
-	dnscache.Intercept(a.network.dial)
+	netutil.Intercept(a.network.dial)
 	go func() {
 		defer conn.Close()
 		for a.respond() == nil { // kvorum up is about to stop the member otherwise

@@ -56,7 +56,7 @@ func (n *network) applyLocked(c *conn) bool {
 	return !isFaulty || link.Delay > 0
 }
 
-// dial is a dnscache.Interceptor.
+// dial is a netutil.Interceptor.
 func (n *network) dial(address string, connect func() (net.Conn, error)) (net.Conn, error) {
 	raw, err := connect()
 	c := &conn{Conn: raw, network: n, address: address, closed: make(chan struct{})}

@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/util/chans"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Errors returned when a member is in the wrong state for a call.
@@ -150,7 +150,7 @@ func (r *run) alive() bool {
 	if r == nil {
 		return false
 	}
-	return !chans.IsClosed(r.done)
+	return !wait.IsClosed(r.done)
 }
 
 // last returns the latest run, or nil before the first Start.

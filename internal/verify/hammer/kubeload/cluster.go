@@ -16,7 +16,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/hammer"
-	"github.com/kvorum/kvorum/internal/ops/cleanup"
+	"github.com/kvorum/kvorum/internal/ops/subtree"
 )
 
 // Limits of a workload.
@@ -242,7 +242,7 @@ func (c *Cluster) Clean(ctx context.Context) error {
 			end = page.Kvs[len(page.Kvs)-1].Key
 		}
 		if err == nil {
-			_, err = cleanup.DeleteRange(ctx, conn, from, end)
+			_, err = subtree.DeleteRange(ctx, conn, from, end)
 		}
 		if err != nil {
 			return fmt.Errorf("failed to delete the run's keys with prefix %s: %w", c.Prefix, err)

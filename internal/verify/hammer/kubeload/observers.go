@@ -10,7 +10,7 @@ import (
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // progressEvery is the interval between progress requests on each resource's watch. kube-apiserver
@@ -121,7 +121,7 @@ func (c *Cluster) watchCache(server int, r resource) *watch {
 
 func (c *Cluster) runCompactor(ctx context.Context, s *apiServer, key []byte) {
 	o := c.observers
-	for retry.For(ctx, c.CompactEvery) {
+	for wait.For(ctx, c.CompactEvery) {
 		round, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.Timeout)
 		compacted, err := s.compact(round, key)
 		if cancel(); err != nil {
@@ -172,7 +172,7 @@ func (c *Cluster) Stop() *Report {
 	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
 	defer cancel()
 	missing, failed := c.missingEvents()
-	for missing > 0 && !failed && retry.For(ctx, drainPoll) {
+	for missing > 0 && !failed && wait.For(ctx, drainPoll) {
 		missing, failed = c.missingEvents()
 	}
 	o := c.observers

@@ -20,7 +20,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // reconnectDelay is the pause before a watch resumes on the next member.
@@ -52,7 +52,7 @@ func (w *watch) run(ctx context.Context, members []*grpc.ClientConn, first int) 
 		rpctypes.MetadataHasLeader)
 	for i := first; ; i++ {
 		err := w.runOn(ctx, members[i%len(members)])
-		if status.Code(err) != codes.Unavailable || !retry.For(ctx, reconnectDelay) {
+		if status.Code(err) != codes.Unavailable || !wait.For(ctx, reconnectDelay) {
 			return err
 		}
 	}
@@ -73,7 +73,7 @@ func (w *watch) runOn(ctx context.Context, member *grpc.ClientConn) error {
 		RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: w.request},
 	})
 	requesting.Go(func() {
-		for w.progressEvery > 0 && retry.For(ctx, w.progressEvery) {
+		for w.progressEvery > 0 && wait.For(ctx, w.progressEvery) {
 			_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{
 				ProgressRequest: &pb.WatchProgressRequest{},
 			}})

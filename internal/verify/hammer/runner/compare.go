@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
-	"github.com/kvorum/kvorum/internal/util/address"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -92,7 +92,7 @@ func (f *CompareFlags) Run(
 	var both [2]target
 	for i, text := range systems {
 		both[i] = target{
-			endpoints: address.Split(text), flags: &f.Flags, progress: progress, before: &space{},
+			endpoints: netutil.SplitAddress(text), flags: &f.Flags, progress: progress, before: &space{},
 		}
 		members, err := both[i].members(ctx)
 		if err != nil {

@@ -5,13 +5,12 @@ import (
 	"testing"
 
 	"github.com/kvorum/kvorum/hammer"
-	"github.com/kvorum/kvorum/internal/verify/hammer/resources"
 )
 
 func TestNotDurableWarning(t *testing.T) {
 	res := &Result{OK: true, Comparison: &Comparison{}}
 	for _, system := range []string{"A", "B"} {
-		res.add(&Run{System: system, Result: &hammer.Result{}, Processes: []*resources.Process{
+		res.add(&Run{System: system, Result: &hammer.Result{}, Processes: []*Process{
 			{Name: "m1"}, {Name: "m2", Unsynced: system == "B"}, {Name: "hammer itself"},
 		}})
 	}

@@ -19,7 +19,6 @@ import (
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/verify/faultlab"
 	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
-	"github.com/kvorum/kvorum/internal/verify/hammer/faults"
 )
 
 // defaultFaultEvery is the default interval between faults.
@@ -42,10 +41,10 @@ const ownProgram = "kvorum"
 func (f *faultFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.kinds, "faults", "",
 		"faults to inject into the kvorum up cluster in --dir or the --lab cluster, "+
-			"comma-separated: "+faults.Names()+
+			"comma-separated: "+FaultNames()+
 			"; process, network or disk for a whole group; or any (the default if no value is "+
 			"given)")
-	flags.Lookup("faults").NoOptDefVal = faults.Any
+	flags.Lookup("faults").NoOptDefVal = AnyFault
 	flags.DurationVar(&f.every, "fault-every", defaultFaultEvery, "interval between injected faults")
 	flags.StringVar(&f.dir, "dir", devcluster.DefaultDir,
 		"directory of the kvorum up cluster that --faults acts on")
@@ -66,10 +65,10 @@ const defaultLabSize = 3
 // as a flag followed by an argument.
 func (f *Flags) Arguments(args []string) (left []string) {
 	for _, arg := range args {
-		_, noFaults := faults.NewPlan(arg, time.Minute, 0)
+		_, noFaults := NewPlan(arg, time.Minute, 0)
 		_, noProgram := exec.LookPath(arg)
 		switch {
-		case f.faults.kinds == faults.Any && noFaults == nil:
+		case f.faults.kinds == AnyFault && noFaults == nil:
 			f.faults.kinds = arg
 		case f.faults.lab == ownProgram && (noProgram == nil || filepath.Base(arg) != arg):
 			f.faults.lab = arg
@@ -93,11 +92,11 @@ func (f *faultFlags) check(flags *pflag.FlagSet) error {
 }
 
 // plan returns the fault plan of a run, which is empty without --faults.
-func (f *faultFlags) plan(seed uint64) (faults.Plan, error) {
+func (f *faultFlags) plan(seed uint64) (Plan, error) {
 	if f.kinds == "" {
-		return faults.Plan{}, nil
+		return Plan{}, nil
 	}
-	return faults.NewPlan(f.kinds, f.every, seed)
+	return NewPlan(f.kinds, f.every, seed)
 }
 
 // endpoints returns the endpoints to load. With --faults and without --endpoints, these are the
@@ -120,7 +119,7 @@ func (f *Flags) isUnnamed() bool {
 }
 
 // faultTarget returns the cluster that receives the faults.
-func (s target) faultTarget() faults.Cluster {
+func (s target) faultTarget() FaultTarget {
 	leads := func(ctx context.Context, at string) bool {
 		m, err := s.member(ctx, at)
 		return err == nil && m.Leader
@@ -128,22 +127,22 @@ func (s target) faultTarget() faults.Cluster {
 	if s.lab != nil {
 		return labCluster{s.lab, leads}
 	}
-	return faults.Up{Dir: s.flags.faults.dir, Leads: leads}
+	return UpCluster{Dir: s.flags.faults.dir, Leads: leads}
 }
 
 // injectFaults starts injecting faults when the warm-up ends, and stops the load if members fail to
 // recover. The returned function stops the injection, waits for all members to recover, and returns
 // the injected faults.
 func (s target) injectFaults(
-	ctx context.Context, load *hammer.Load, plan faults.Plan, end func(),
-) func() ([]faults.Fault, error) {
+	ctx context.Context, load *hammer.Load, plan Plan, end func(),
+) func() ([]Fault, error) {
 	if plan.None() {
-		return func() ([]faults.Fault, error) { return nil, nil }
+		return func() ([]Fault, error) { return nil, nil }
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var begin sync.Once
 	var running sync.WaitGroup
-	var made []faults.Fault
+	var made []Fault
 	var err error
 	tell := load.Tell
 	load.Tell = func(i hammer.Interval) {
@@ -158,7 +157,7 @@ func (s target) injectFaults(
 		}
 		tell(i)
 	}
-	return func() ([]faults.Fault, error) {
+	return func() ([]Fault, error) {
 		cancel()
 		running.Wait()
 		return made, err
@@ -174,7 +173,7 @@ func (r *Run) recoveryFailures(at func(time.Time) time.Duration) []checker.Recov
 	}
 	last := r.Faults[len(r.Faults)-1]
 	if !errors.Is(r.recoveryErr, faultlab.ErrExited) &&
-		!(errors.Is(r.recoveryErr, faultlab.ErrNotReady) && last.Kind == faults.Outage) {
+		!(errors.Is(r.recoveryErr, faultlab.ErrNotReady) && last.Kind == Outage) {
 		return nil
 	}
 	return []checker.RecoveryFailure{{

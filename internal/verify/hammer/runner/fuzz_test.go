@@ -4,14 +4,12 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/kvorum/kvorum/internal/verify/hammer/faults"
 )
 
 // FuzzFlags covers sizes, sweeps and fault lists.
 func FuzzFlags(f *testing.F) {
 	for _, seed := range []string{
-		"256, 1k-64KiB", "1,000", faults.Any + ", kill",
+		"256, 1k-64KiB", "1,000", AnyFault + ", kill",
 		"-17592186044415m",
 	} {
 		f.Add(seed)
@@ -25,8 +23,8 @@ func FuzzFlags(f *testing.F) {
 		if err == nil && (len(steps) != strings.Count(text, ",")+1 || len(steps) > maxSteps) {
 			t.Errorf("%q has %d runs", text, len(steps))
 		}
-		_, once := faults.NewPlan(text, time.Hour, 1)
-		_, twice := faults.NewPlan(text+","+text, time.Hour, 1)
+		_, once := NewPlan(text, time.Hour, 1)
+		_, twice := NewPlan(text+","+text, time.Hour, 1)
 		if (once == nil) != (twice == nil) {
 			t.Errorf("%q: %v, but if repeated: %v", text, once, twice)
 		}

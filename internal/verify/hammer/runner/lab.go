@@ -16,10 +16,9 @@ import (
 	child "github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/verify/faultlab"
-	"github.com/kvorum/kvorum/internal/verify/hammer/faults"
 )
 
-// labCluster adapts the --lab cluster to faults.Cluster.
+// labCluster adapts the --lab cluster to FaultTarget.
 type labCluster struct {
 	*faultlab.Lab
 	leads func(ctx context.Context, endpoint string) bool
@@ -35,7 +34,7 @@ func (c labCluster) Endpoints() []string {
 	return all
 }
 
-// Leader implements faults.Cluster.
+// Leader implements FaultTarget.
 func (c labCluster) Leader(ctx context.Context) string {
 	names, _ := c.Members() // never fails
 	for i, e := range c.Endpoints() {
@@ -57,7 +56,7 @@ func (c labCluster) Names([]string) map[string]string {
 }
 
 // startLab starts the --lab cluster. It returns nil if the flag is not set.
-func (f *Flags) startLab(ctx context.Context, seed uint64, plan faults.Plan, errOut io.Writer) (
+func (f *Flags) startLab(ctx context.Context, seed uint64, plan Plan, errOut io.Writer) (
 	*faultlab.Lab, error,
 ) {
 	changed := f.cmd.Flags().Changed

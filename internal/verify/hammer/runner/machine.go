@@ -13,7 +13,6 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/util/usage"
-	"github.com/kvorum/kvorum/internal/verify/hammer/resources"
 	"github.com/kvorum/kvorum/internal/verify/hammer/workload"
 )
 
@@ -32,8 +31,8 @@ type Machine struct {
 func thisMachine(version string) Machine {
 	return Machine{
 		Version: version, System: runtime.GOOS + "/" + runtime.GOARCH,
-		Processor: resources.CPUModel(), Processors: runtime.NumCPU(),
-		MemoryBytes: resources.MemoryBytes(), NetworkBytes: network(),
+		Processor: CPUModel(), Processors: runtime.NumCPU(),
+		MemoryBytes: MemoryBytes(), NetworkBytes: network(),
 	}
 }
 
@@ -137,7 +136,7 @@ func (s target) member(ctx context.Context, endpoint string) (Member, error) {
 		}
 	}
 	if config, err := s.flags.Config([]string{endpoint}); err == nil {
-		m.Flags = resources.Flags(ctx, endpoint, config.TLS)
+		m.Flags = GaugeFlags(ctx, endpoint, config.TLS)
 	}
 	return m, nil
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
-	"github.com/kvorum/kvorum/internal/verify/hammer/resources"
 	"github.com/kvorum/kvorum/internal/verify/hammer/workload"
 )
 
@@ -57,7 +56,7 @@ type quotaGuard struct {
 }
 
 // reportLag is how long a write may be missing from the size that a member reports.
-const reportLag = 2 * resources.Every
+const reportLag = 2 * Every
 
 // newQuotaGuard returns a guard that starts from the cluster's current size.
 func (s target) newQuotaGuard(ctx context.Context, end func()) *quotaGuard {
@@ -87,7 +86,7 @@ func (r *quotaGuard) admit(sizeBytes int64) bool {
 // observe corrects the estimate with a member's reported size, which differs because of other
 // clients, compactions, failed writes and storage overhead. It assumes that the size may grow by
 // the same amount again before the next reading.
-func (r *quotaGuard) observe(s resources.Store) {
+func (r *quotaGuard) observe(s Store) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if s.Quota > 0 {

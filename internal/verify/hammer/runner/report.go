@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"os"
 
-	"github.com/kvorum/kvorum/internal/util/durable"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/verify/hammer/report"
 )
@@ -46,7 +46,7 @@ func (p reportFile) write(r *Result) error {
 	if err := report.Write(&page, r); err != nil {
 		return fmt.Errorf("failed to write the report: %w", err)
 	}
-	if err := durable.WriteOutput(string(p), page.Bytes(), reportMode); err != nil {
+	if err := disk.WriteOutput(string(p), page.Bytes(), reportMode); err != nil {
 		return fmt.Errorf("failed to write the report: %w", err)
 	}
 	return nil

@@ -10,9 +10,7 @@ import (
 	"github.com/kvorum/kvorum/hammer"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
-	"github.com/kvorum/kvorum/internal/verify/hammer/faults"
 	"github.com/kvorum/kvorum/internal/verify/hammer/kubeload"
-	"github.com/kvorum/kvorum/internal/verify/hammer/resources"
 )
 
 // Result is the result of a whole benchmark, and its JSON representation.
@@ -86,14 +84,14 @@ type Run struct {
 	Seed         uint64 `json:"seed"`
 	*hammer.Result
 	// Processes holds the resource usage of the members and of hammer itself.
-	Processes []*resources.Process `json:"processes"`
+	Processes []*Process `json:"processes"`
 	// Limit describes whether hammer itself may have been the bottleneck.
 	Limit string `json:"limit,omitempty"`
 	// NotDurable is a warning about members that did not sync their log.
 	NotDurable string `json:"not_durable,omitempty"`
 	// Faults lists the injected faults. NoFaults lists those that could not be injected, and why.
-	Faults   []faults.Fault `json:"faults,omitempty"`
-	NoFaults []string       `json:"no_faults,omitempty"`
+	Faults   []Fault  `json:"faults,omitempty"`
+	NoFaults []string `json:"no_faults,omitempty"`
 	// Elections is the increase of the Raft term during a run with faults, if it could be read.
 	Elections *uint64 `json:"elections,omitempty"`
 	// Interrupted is true if the load ended early. InterruptedBy gives the reason, unless the user
@@ -113,7 +111,7 @@ type Run struct {
 
 // used returns the mean resource usage of a process after the warm-up. It returns false if the run
 // was too short.
-func (r *Run) used(p *resources.Process) (resources.Reading, bool) {
+func (r *Run) used(p *Process) (Reading, bool) {
 	return p.Mean(r.Started, r.Started.Add(r.Elapsed))
 }
 

@@ -16,8 +16,6 @@ import (
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/verify/faultlab"
 	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
-	"github.com/kvorum/kvorum/internal/verify/hammer/faults"
-	"github.com/kvorum/kvorum/internal/verify/hammer/resources"
 	"github.com/kvorum/kvorum/internal/verify/hammer/workload"
 )
 
@@ -126,7 +124,7 @@ func (s target) measure(
 	if config.User != "" {
 		user = url.UserPassword(config.User, config.Password)
 	}
-	uses := resources.Start(s.endpoints, s.names, config.TLS, user, left.observe)
+	uses := StartGauge(s.endpoints, s.names, config.TLS, user, left.observe)
 	st.load.Tell = s.progressFunc(st.load)
 	elections := func() *uint64 { return nil }
 	if !st.faults.None() {
@@ -271,7 +269,7 @@ func (s target) runAll(
 	ctx context.Context, steps []step, version string, errOut io.Writer,
 ) (*Result, error) {
 	if plan := steps[0].faults; !plan.None() {
-		if at, ok := s.faultTarget().(faults.Up); ok {
+		if at, ok := s.faultTarget().(UpCluster); ok {
 			if err := at.Check(s.endpoints); err != nil {
 				return nil, err
 			}

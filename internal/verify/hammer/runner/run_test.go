@@ -27,7 +27,6 @@ import (
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
-	"github.com/kvorum/kvorum/internal/verify/hammer/resources"
 	"github.com/kvorum/kvorum/internal/verify/hammer/workload"
 )
 
@@ -451,9 +450,9 @@ func TestOneClusterIsNotCompared(t *testing.T) {
 // TestCPUTimeExcludesWarmUp checks that CPU time and requests cover the same period.
 func TestCPUTimeExcludesWarmUp(t *testing.T) {
 	began := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	member, own := &resources.Process{Name: "m1"}, &resources.Process{Name: "hammer itself"}
+	member, own := &Process{Name: "m1"}, &Process{Name: "hammer itself"}
 	for i, cpu := range []float64{3, 3, 1, 1} { // two seconds of warm-up
-		member.Readings = append(member.Readings, resources.Reading{
+		member.Readings = append(member.Readings, Reading{
 			At: began.Add(time.Duration(i-1) * time.Second), Length: time.Second, CPU: cpu,
 		})
 	}
@@ -461,7 +460,7 @@ func TestCPUTimeExcludesWarmUp(t *testing.T) {
 		Result: &hammer.Result{
 			Started: began, Elapsed: 2 * time.Second, All: hammer.Figures{Throughput: 1000},
 		},
-		Processes: []*resources.Process{member, own},
+		Processes: []*Process{member, own},
 	}
 	for rate, want := range map[float64]float64{1000: 1000, 0.5: 2e6, 0: 0} {
 		run.All.Throughput = rate

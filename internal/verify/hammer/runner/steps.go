@@ -9,7 +9,6 @@ import (
 
 	"github.com/kvorum/kvorum/hammer"
 	"github.com/kvorum/kvorum/internal/util/usage"
-	"github.com/kvorum/kvorum/internal/verify/hammer/faults"
 	"github.com/kvorum/kvorum/internal/verify/hammer/workload"
 )
 
@@ -34,7 +33,7 @@ func verifiedLimit(w *workload.Config) int64 {
 type step struct {
 	load   hammer.Load
 	work   workload.Config
-	faults faults.Plan
+	faults Plan
 	round  int // counted from 1; 0 if there is only one round
 	nodes  int // number of Kubernetes nodes; 0 without the profile
 	// noFaults lists the requested faults that cannot be injected, and why.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/hammer"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
 )
 
@@ -255,7 +255,7 @@ func (s *Store) writeLast(ctx context.Context) (last []int64, err error) {
 			}
 			return nil, err
 		}
-		retry.For(ctx, retryDelay)
+		wait.For(ctx, retryDelay)
 	}
 }
 
@@ -280,7 +280,7 @@ func (s *Store) readAll(ctx context.Context) (unread error) {
 					"%d of %d after the load: %w", i+1, len(s.members), err))
 			}
 		}
-		if !isTransient(unread) || tries == readBackTries || !retry.For(ctx, retryDelay) {
+		if !isTransient(unread) || tries == readBackTries || !wait.For(ctx, retryDelay) {
 			return unread
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
 )
 
@@ -36,7 +36,7 @@ func (s *Store) runProbe(ctx context.Context, conn *client.Client) {
 			}
 			continue
 		}
-		retry.For(ctx, time.Second) // the load reports the same errors
+		wait.For(ctx, time.Second) // the load reports the same errors
 	}
 }
 
@@ -62,7 +62,7 @@ func (s *Store) probe(ctx context.Context, conn *client.Client) (l checker.Lease
 	if err != nil {
 		return l, err
 	}
-	if !retry.For(ctx, l.TTL/2) {
+	if !wait.For(ctx, l.TTL/2) {
 		return l, ctx.Err()
 	}
 	asked := s.now()
@@ -95,7 +95,7 @@ func (s *Store) probe(ctx context.Context, conn *client.Client) (l checker.Lease
 		if !there || err != nil || term != kept.Header.GetRaftTerm() {
 			return l, err
 		}
-		if !retry.For(ctx, probeTTL*time.Second) {
+		if !wait.For(ctx, probeTTL*time.Second) {
 			return l, ctx.Err()
 		}
 	}
@@ -173,6 +173,6 @@ func (s *Store) awaitOverdue(ctx context.Context) {
 			s.leases = append(s.leases, l)
 			return
 		}
-		retry.For(ctx, retryDelay)
+		wait.For(ctx, retryDelay)
 	}
 }

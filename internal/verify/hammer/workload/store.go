@@ -14,8 +14,8 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/hammer"
-	"github.com/kvorum/kvorum/internal/ops/cleanup"
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/ops/subtree"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
 )
 
@@ -121,7 +121,7 @@ func (s *Store) fill(ctx context.Context, from, to uint32) error {
 		if !isTransient(err) || ctx.Err() != nil || time.Now().After(over) {
 			return err
 		}
-		retry.For(ctx, retryDelay)
+		wait.For(ctx, retryDelay)
 	}
 }
 
@@ -140,14 +140,14 @@ func (s *Store) Clean(ctx context.Context) error { return s.CleanAt(ctx, s.conns
 // CleanAt is like Clean, but uses the cluster behind conn.
 func (s *Store) CleanAt(ctx context.Context, conn *client.Client) error {
 	for from := 0; from < s.Keys; from += cleanKeys {
-		_, err := cleanup.DeleteRange(ctx, conn, s.appendKey(nil, uint32(from)),
+		_, err := subtree.DeleteRange(ctx, conn, s.appendKey(nil, uint32(from)),
 			s.appendKey(nil, uint32(min(from+cleanKeys, s.Keys))))
 		if err != nil {
 			return fmt.Errorf("failed to delete the run's keys with prefix %s: %w", s.Prefix, err)
 		}
 	}
 	from, to := prefixRange(s.Prefix) // only the keys of unexpired leases remain
-	if _, err := cleanup.DeleteRange(ctx, conn, from, to); err != nil {
+	if _, err := subtree.DeleteRange(ctx, conn, from, to); err != nil {
 		return fmt.Errorf("failed to delete the remaining keys with prefix %s: %w", s.Prefix, err)
 	}
 	return nil

@@ -11,7 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/verify/history"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -132,10 +132,10 @@ func TestBackground(t *testing.T) {
 			t.Errorf("%s is removed in the background: %v", path, got)
 		}
 	}
-	for op, want := range map[disk.Op]bool{
-		{Kind: disk.OpRemove, Path: Dir + "/000004.sst"}: true,
-		{Kind: disk.OpWrite, Path: Dir + "/000004.sst"}:  false,
-		{Kind: disk.OpRemove, Path: "log/000004.log"}:    false,
+	for op, want := range map[simdisk.Op]bool{
+		{Kind: simdisk.OpRemove, Path: Dir + "/000004.sst"}: true,
+		{Kind: simdisk.OpWrite, Path: Dir + "/000004.sst"}:  false,
+		{Kind: simdisk.OpRemove, Path: "log/000004.log"}:    false,
 	} {
 		if got := InBackground(op); got != want {
 			t.Errorf("%+v is in the background: %v", op, got)

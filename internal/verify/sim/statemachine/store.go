@@ -19,7 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/verify/history"
-	"github.com/kvorum/kvorum/internal/verify/sim/disk"
+	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -282,7 +282,7 @@ func RemovedInBackground(p string) bool {
 // InBackground reports whether the timing of op is outside the seed's control. That applies to
 // removals by the store's engine, and to syncs of its directory, which the engine skips if nothing
 // was removed since the last one.
-func InBackground(op disk.Op) bool {
+func InBackground(op simdisk.Op) bool {
 	return strings.HasPrefix(op.Path, Dir+"/") &&
-		(op.Kind == disk.OpRemove || op.Kind == disk.OpSyncDir)
+		(op.Kind == simdisk.OpRemove || op.Kind == simdisk.OpSyncDir)
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/keyrun"
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
-	"github.com/kvorum/kvorum/internal/util/diskspace"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
@@ -66,7 +66,7 @@ func DeleteUnused(db pebbledb.DB, unused ...pebbledb.Bounds) error {
 	if err := b.Commit(); err != nil {
 		return err
 	}
-	if db.FitsEasily(diskspace.MaxReserveBytes) {
+	if db.FitsEasily(disk.MaxReserveBytes) {
 		return nil
 	}
 	return reclaim(db, deleted)
@@ -76,7 +76,7 @@ func DeleteUnused(db pebbledb.DB, unused ...pebbledb.Bounds) error {
 func reclaim(db pebbledb.DB, deleted []pebbledb.Bounds) error {
 	for _, keys := range deleted {
 		err := db.Compact(context.Background(), keys.Lower, keys.Upper)
-		if diskspace.IsInsufficient(err) {
+		if disk.IsInsufficient(err) {
 			return nil // the deletions stay in effect
 		}
 		if err != nil {

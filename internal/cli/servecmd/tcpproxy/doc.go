@@ -1,5 +1,0 @@
-// Package tcpproxy forwards TCP connections to the members of a cluster, for clients that support
-// only one address. It does not inspect traffic or run health checks: a member that fails to accept
-// a connection is tried last for a while. Each connection is served by its own goroutine, and all
-// of them have exited when Serve returns.
-package tcpproxy

@@ -1,2 +1,0 @@
-// Package cleanup deletes the keys that a load test has written.
-package cleanup

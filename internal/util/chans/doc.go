@@ -1,2 +1,0 @@
-// Package chans provides nonblocking operations on channels that carry no data.
-package chans

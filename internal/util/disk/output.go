@@ -1,0 +1,121 @@
+package disk
+
+import (
+	"crypto/rand"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/util/diskerr"
+)
+
+// maxLinks limits the symbolic links that FollowLinks follows.
+const maxLinks = 40
+
+// FollowLinks returns the path of the file that path links to, which need not exist. ok is false if
+// the file must not be renamed or replaced, because path names a file descriptor, as /dev/stdout
+// does, or because the links form a loop.
+func FollowLinks(path string) (target string, ok bool) {
+	for range maxLinks {
+		dir, name := filepath.Split(path)
+		if resolved, err := filepath.EvalSymlinks(dir); err == nil && dir != "" {
+			dir, path = resolved+string(filepath.Separator), filepath.Join(resolved, name)
+		}
+		if dir == "/dev/fd/" || strings.HasPrefix(dir, "/proc/") {
+			return "", false
+		}
+		next, err := diskerr.Reread(func() (string, error) { return os.Readlink(path) })
+		if err != nil {
+			return path, true
+		}
+		if path = next; !filepath.IsAbs(next) {
+			path = dir + next
+		}
+	}
+	return "", false
+}
+
+// WriteOutput writes a command's output to a path that the user chose. Unlike os.WriteFile, it
+// keeps the previous content if it fails. The path may be a link, a pipe, a device or a mounted
+// file. An existing file keeps its mode and its owner.
+func WriteOutput(path string, data []byte, mode fs.FileMode) error {
+	target, ok := FollowLinks(path)
+	old, err := os.Stat(path)
+	switch {
+	case !ok, err == nil && !old.Mode().IsRegular():
+		return os.WriteFile(path, data, mode)
+	case err == nil:
+		// A rename would ignore that the file is read-only.
+		f, err := os.OpenFile(path, os.O_WRONLY, 0)
+		if err != nil {
+			return err
+		}
+		_ = f.Close() // nothing was written
+	case !errors.Is(err, fs.ErrNotExist):
+		return err
+	}
+	err = replaceOutput(target, data, mode, old)
+	if old != nil && (diskerr.Of(err) == diskerr.Denied || errors.Is(err, syscall.EBUSY) ||
+		errors.Is(err, errors.ErrUnsupported)) {
+		return overwrite(path, data) // the file is writable, but cannot be replaced
+	}
+	if named, ok := errors.AsType[*fs.PathError](err); ok {
+		named.Path = path // the temporary name means nothing to the user
+	}
+	return err
+}
+
+// replaceOutput renames a complete temporary file to path. old describes the previous file, if any.
+func replaceOutput(path string, data []byte, mode fs.FileMode, old fs.FileInfo) error {
+	temp := filepath.Join(filepath.Dir(path), ".part-"+rand.Text())
+	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	if err != nil {
+		return err
+	}
+	defer os.Remove(temp)
+	if old != nil {
+		err = errors.Join(copyOwner(f, old), f.Chmod(old.Mode().Perm()))
+	}
+	if err == nil {
+		_, err = f.Write(data)
+	}
+	if err == nil {
+		err = f.Sync()
+	}
+	if closeErr := f.Close(); err == nil {
+		err = closeErr
+	}
+	if err != nil {
+		return err
+	}
+	return Rename(vfs.Default, temp, path)
+}
+
+// overwrite writes a file in place, and restores its content if that fails.
+func overwrite(path string, data []byte) error {
+	f, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	old := make([]byte, len(data)) // only the part that is overwritten: the file may be huge
+	kept, err := f.ReadAt(old, 0)
+	if err != nil && err != io.EOF {
+		return errors.Join(err, f.Close())
+	}
+	n, err := f.Write(data)
+	if err == nil {
+		err = f.Truncate(int64(n))
+	} else {
+		_, restoreErr := f.WriteAt(old[:min(n, kept)], 0)
+		if err = errors.Join(err, restoreErr); n > kept {
+			err = errors.Join(err, f.Truncate(int64(kept)))
+		}
+	}
+	return errors.Join(err, f.Sync(), f.Close())
+}

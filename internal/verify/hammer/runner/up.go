@@ -1,0 +1,109 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/kvorum/kvorum/internal/ops/devcluster"
+	"github.com/kvorum/kvorum/internal/util/usage"
+)
+
+// UpCluster is the FaultTarget that "kvorum up" runs in Dir.
+type UpCluster struct {
+	Dir string
+	// Leads reports whether the member at endpoint is the leader.
+	Leads func(ctx context.Context, endpoint string) bool
+}
+
+// Check verifies that all members are running and that the endpoints belong to the cluster.
+func (u UpCluster) Check(endpoints []string) error {
+	resp, err := devcluster.Send(u.Dir, devcluster.Request{Action: "status"})
+	if err != nil {
+		return usage.Errorf("--faults requires a kvorum up cluster, but %w; alternatively, add "+
+			"--lab to start a temporary cluster for this run", err)
+	}
+	for _, n := range resp.Nodes {
+		if undo := map[string]string{"paused": "resume", "stopped": "start"}[n.State]; undo != "" {
+			return usage.Errorf("%s is %s, possibly because an earlier hammer run was killed: "+
+				"run \"kvorum up %s %s\" first", n.Name, n.State, undo, n.Name)
+		}
+	}
+	for _, e := range endpoints {
+		if !slices.ContainsFunc(resp.Nodes, func(n devcluster.NodeState) bool {
+			return bare(n.Client) == bare(e)
+		}) {
+			return usage.Errorf("--faults acts on the kvorum up cluster in %s, but %s is not one "+
+				"of its members: omit --endpoints, or specify the cluster's directory with --dir",
+				u.Dir, e)
+		}
+	}
+	return nil
+}
+
+// bare normalizes an endpoint to host:port.
+func bare(endpoint string) string {
+	_, address, found := strings.Cut(endpoint, "://")
+	if !found {
+		address = endpoint
+	}
+	return strings.Replace(strings.TrimSuffix(address, "/"), "localhost:", "127.0.0.1:", 1)
+}
+
+// Members implements FaultTarget.
+func (u UpCluster) Members() (names []string, err error) {
+	resp, err := devcluster.Send(u.Dir, devcluster.Request{Action: "status"})
+	for _, n := range resp.Nodes {
+		names = append(names, n.Name)
+	}
+	return names, err
+}
+
+// FaultNames implements FaultTarget.
+func (u UpCluster) Names(endpoints []string) map[string]string {
+	// on an error, no names are known
+	resp, _ := devcluster.Send(u.Dir, devcluster.Request{Action: "status"})
+	names := map[string]string{}
+	for _, e := range endpoints {
+		for _, n := range resp.Nodes {
+			if bare(n.Client) == bare(e) {
+				names[e] = n.Name
+			}
+		}
+	}
+	return names
+}
+
+// Leader implements FaultTarget.
+func (u UpCluster) Leader(ctx context.Context) string {
+	// on an error, the leader is unknown
+	resp, _ := devcluster.Send(u.Dir, devcluster.Request{Action: "status"})
+	for _, n := range resp.Nodes {
+		if u.Leads(ctx, n.Client) {
+			return n.Name
+		}
+	}
+	return ""
+}
+
+// errShared explains why a kvorum up cluster does not support network and disk faults.
+var errShared = errors.New("the members of a kvorum up cluster share this machine's network and " +
+	"disk; use --lab to give each member its own")
+
+// Can implements FaultTarget.
+func (u UpCluster) Can(action string) error {
+	if slices.Contains([]string{"kill", "stop", "pause"}, action) {
+		return nil
+	}
+	if action == "freeze" {
+		return errors.New("freeze requires --lab; use pause to suspend these members with a signal")
+	}
+	return errShared
+}
+
+// Act implements FaultTarget.
+func (u UpCluster) Act(action string, members []string) (string, error) {
+	_, err := devcluster.Send(u.Dir, devcluster.Request{Action: action, Nodes: members})
+	return "", err
+}
