@@ -307,9 +307,9 @@ func relayedCommands(t *testing.T) (all []string) {
 	// This joins the lines of a string, and drops the errors with which a member exits.
 	skipped := regexp.MustCompile(`(?s)" ?\+\s+"|return refuse\(.*?\)\s*\n`)
 	for _, name := range []string{
-		"startup/decide", "server/handshake/lineage", "server/autopilot/replace",
-		"server/archiver/archiver", "server/archiver/location", "server/archiver/mount",
-		"logical/contested", "raft/witnessctl/status", "../replica/archive/diverged",
+		"lifecycle/decide", "member/handshake/lineage", "feature/autopilot/replace",
+		"feature/backup/archiver", "feature/backup/location", "feature/backup/mount",
+		"feature/logical/contested", "raft/witnessctl/status", "../replica/archive/diverged",
 		"../replica/archive/recorder", "../replica/archive/catalog",
 	} {
 		text, err := os.ReadFile("../../internal/" + name + ".go")

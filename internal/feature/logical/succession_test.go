@@ -154,15 +154,15 @@ func TestDecisionOnALeadersReport(t *testing.T) {
 func TestDecisionOnReplacingAMember(t *testing.T) {
 	current := lifecycle.Cluster{Quorum: true, History: new(history.History)}
 	for name, c := range map[string]struct {
-		cluster     startup.Cluster
+		cluster     lifecycle.Cluster
 		directories int
 		want        replacementVerdict
 	}{
 		"a leader":       {current, maxOldDirectories, replacementGranted},
-		"no leader":      {startup.Cluster{}, 1, noLeaderToJoin},
+		"no leader":      {lifecycle.Cluster{}, 1, noLeaderToJoin},
 		"a failing disk": {current, maxOldDirectories + 1, tooManyReplacements},
 	} {
-		f := startup.Facts{Cluster: c.cluster}
+		f := lifecycle.Facts{Cluster: c.cluster}
 		if got := judgeReplacement(f, c.directories); got != c.want {
 			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}

@@ -18,7 +18,7 @@ import (
 // restore from a Kvorum snapshot leaves behind.
 func TestMigrationReportsDroppedQuotas(t *testing.T) {
 	path := t.TempDir()
-	from := filepath.Join("..", "etcddir", "testdata", "3.7.3", etcddir.Name)
+	from := filepath.Join("etcddir", "testdata", "3.7.3", etcddir.Name)
 	if err := os.CopyFS(filepath.Join(path, etcddir.Name), os.DirFS(from)); err != nil {
 		t.Fatal(err)
 	}

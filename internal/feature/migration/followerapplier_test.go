@@ -44,7 +44,7 @@ func TestApplierMatchesEtcd(t *testing.T) {
 	for _, version := range []string{"3.5.21", "3.6.5", "3.7.3"} {
 		var summaries []string
 		for _, db := range []string{"member/snap/db", "late.db"} {
-			source, fs := filepath.Join("..", "etcddir", "testdata", version), vfs.NewMem()
+			source, fs := filepath.Join("etcddir", "testdata", version), vfs.NewMem()
 			_, err := vfs.Clone(vfs.Default, fs, source, "d")
 			mustDo(t, err, fs.Rename(fs.PathJoin("d", db), "d/copy"),
 				fs.Rename("d/copy", "d/member/snap/db"))

@@ -88,7 +88,7 @@ func summarize(t *testing.T, s *store.Store) map[string]string {
 func TestReplayMatchesEtcd(t *testing.T) {
 	for _, version := range []string{"3.5.21", "3.6.5", "3.7.3"} {
 		t.Run(version, func(t *testing.T) {
-			early := filepath.Join("..", "etcddir", "testdata", version)
+			early := filepath.Join("etcddir", "testdata", version)
 			before := sums(t, early)
 			late := t.TempDir()
 			if err := os.CopyFS(late, os.DirFS(early)); err != nil {

@@ -17,7 +17,7 @@ import (
 // member starts in the directory of a migrated member that was removed.
 func TestRemovedMemberStaysRemoved(t *testing.T) {
 	path := t.TempDir()
-	from := filepath.Join("..", "etcddir", "testdata", "3.7.3", etcddir.Name)
+	from := filepath.Join("etcddir", "testdata", "3.7.3", etcddir.Name)
 	if err := os.CopyFS(filepath.Join(path, etcddir.Name), os.DirFS(from)); err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/kvorum/kvorum/internal/util/retry"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/transport"
 )
@@ -65,7 +65,7 @@ func (h *Handshaker) startReleaseQuery(id group.MemberID) {
 			// A peer that does not respond is admitted, because it may have been upgraded.
 			release, err := h.ReleaseOf(ctx, id)
 			h.releases.record(id, strings.HasPrefix(release, outdatedPrefix))
-			waited := retry.For(ctx, h.Local.ElectionTimeout())
+			waited := wait.For(ctx, h.Local.ElectionTimeout())
 			if !waited || err == nil || !h.Local.Connected(id) {
 				return
 			}

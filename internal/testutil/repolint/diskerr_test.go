@@ -10,7 +10,7 @@ import (
 func TestStorageErrorsHaveOneMeaning(t *testing.T) {
 	rules := map[*regexp.Regexp]string{
 		regexp.MustCompile(`errors\.Is\(.*(syscall|unix)\.(EIO|ENOSPC|EDQUOT)\)`): "package diskerr",
-		regexp.MustCompile(`\.GetDiskUsage\(`):                                    "durable.DiskUsage",
+		regexp.MustCompile(`\.GetDiskUsage\(`):                                    "disk.Usage",
 	}
 	exempt := []string{
 		"internal/util/diskerr", "internal/util/disk", "replica/eintr", "internal/verify",

@@ -10,8 +10,8 @@ import (
 // layers lists the directories of internal/ from bottom to top. A package may import packages of
 // its own layer and of the layers before it.
 var layers = []string{
-	"util", "raft", "kv", "cluster", "storage", "migration", "server", "telemetry", "ops", "api",
-	"startup", "logical", "node", "recovery", "verify", "cli", "testutil",
+	"util", "raft", "kv", "cluster", "storage", "member", "telemetry", "ops", "api",
+	"lifecycle", "feature", "node", "recovery", "verify", "cli", "testutil",
 }
 
 // libraries are the packages that programs link without the key-value server.
@@ -19,7 +19,7 @@ var libraries = []string{"client", "replica", "host", "hammer", "kubernetes/kvor
 
 // serverLayers are the directories that no library may depend on, even indirectly.
 var serverLayers = []string{
-	"internal/kv", "internal/member", "internal/lifecycle", "internal/feature/logical", "internal/node",
+	"internal/kv", "internal/member", "internal/lifecycle", "internal/feature", "internal/node",
 }
 
 // forbidden lists the modules that the main module must not import, with the reason and the

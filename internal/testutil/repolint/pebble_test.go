@@ -77,17 +77,17 @@ func TestConfigsDoNotReachTheServer(t *testing.T) {
 	}
 	const internal = module + "/internal/"
 	configs := []string{
-		internal + "server.Config", internal + "node.Config", internal + "node/config.Config",
+		internal + "member.Config", internal + "node.Config", internal + "node/config.Config",
 	}
 	isServer := func(name string) bool {
-		return name == internal+"server.Server" || name == internal+"kv/store.Store"
+		return name == internal+"member.Server" || name == internal+"kv/store.Store"
 	}
 	if len(g.routes([]string{internal + "node.Node"}, isServer)) == 0 {
 		t.Fatal("the search does not find the server of node.Node")
 	}
 	for _, route := range g.routes(configs, isServer) {
 		t.Errorf("every user of a configuration would compile the server's generics: %s: use "+
-			"server.Handle, or turn the method into a function", route)
+			"member.Handle, or turn the method into a function", route)
 	}
 }
 
