@@ -236,8 +236,7 @@ func TestCallSiteIsTheSameInEachBuild(t *testing.T) {
 func TestRetryAcrossAnUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, cfg := newGroup(t), handler(proposeEach).config()
-		cfg.HoldUpgrade = true
-		a := g.start("a", cfg)
+		a := g.start("a", host.AtLevel(0, cfg))
 		send := g.attempts("a")
 		_, err := a.Propose(host.WithIdempotencyKey(within(t), "k"), []byte("1"))
 		if !errors.Is(err, host.ErrUpgradePending) {

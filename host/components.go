@@ -21,7 +21,7 @@ import (
 // operations that it uses:
 //
 //	session       exactly-once commands
-//	hoststate     the replicated metadata, and the framing of commands
+//	hoststate     the replicated metadata, timers and events, and the framing of commands
 //	storage       the three kinds of State
 //	probe         calls to other members by address
 //	recovery      restores and ForceNewCluster
@@ -50,7 +50,7 @@ func (m *Member) createComponents() {
 		},
 	}, m.identity.InitialState)
 	m.clock = clock.New(clock.Config{
-		Voters: m.voterClocks, Logger: m.cfg.Logger,
+		Voters: m.voterClocks, Offset: m.cfg.test.clockOffset, Logger: m.cfg.Logger,
 		Read:       func(ctx context.Context) (Index, error) { return m.replica.Read(ctx) },
 		Replicated: func() time.Time { return m.state.Host().Time() },
 	})
@@ -78,7 +78,7 @@ func (m *Member) createGroupComponents() error {
 		m.cancel()
 	}
 	m.upgrades = upgrade.New(upgrade.Config{
-		Self: m.id, MaxVersion: m.cfg.State.maxVersion(), Hold: m.cfg.HoldUpgrade, State: m.state,
+		Self: m.id, Supported: m.cfg.firstVersions(), Hold: m.cfg.HoldUpgrade, State: m.state,
 		IsLeader: m.IsLeader, Propose: m.proposeOwn, Now: m.clock.Now, Logger: m.cfg.Logger,
 		Progress: func(ctx context.Context) ([]core.Progress, error) {
 			return m.replica.Progress(ctx)
@@ -102,6 +102,8 @@ func (m *Member) startTasks() {
 	m.running.Go(func() { m.divergence.Run(m.ctx) })
 	m.running.Go(func() { m.upgrades.Run(m.ctx) })
 	m.running.Go(func() { m.clock.Run(m.ctx) })
+	m.running.Go(func() { m.runTimers(m.serving) })
+	m.running.Go(m.runContactCheck)
 	if m.cfg.WitnessProvider != nil {
 		m.running.Go(func() { m.witness.Run(m.ctx) })
 	}

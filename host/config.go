@@ -77,7 +77,8 @@ type Config struct {
 	State State
 	// HoldUpgrade keeps a rollback possible: while any member runs with it, the group's application
 	// version (see Versioned) and the feature level of this package do not rise. Restart the member
-	// without it to complete an upgrade. A group that is bootstrapped with it starts at version 0.
+	// without it to complete an upgrade. A new group starts at the versions of its first program,
+	// also with HoldUpgrade. Feature level 0 is not held, because its commands have no time.
 	HoldUpgrade bool
 	// StopOnDivergence makes this member stop serving if the comparison described at ErrDiverged
 	// fails. By default it only reports the mismatch; see Member.Divergence. Set it if results and
@@ -219,6 +220,7 @@ type Config struct {
 	LookupHost func(ctx context.Context, host string) ([]string, error)
 
 	archiveFlags *archiveFlags // set by AddArchiveFlags
+	test         testSettings  // set by package hosttest and by tests
 }
 
 // TLS names the PEM files used for TLS. They are reloaded when they change.

@@ -45,6 +45,12 @@
 // in-memory state, and Batch.Index to an on-disk state. Concurrent commands can share an entry.
 // They then have the same index and are applied in the same order on all members.
 //
+// # Timers and events
+//
+// Apply can schedule a command for a later time (CommandInfo.Schedule), and publish events that
+// handlers stream to their clients (CommandInfo.Publish, Member.Subscribe). Both are replicated
+// with the state. An on-disk state has the same methods on Batch.
+//
 // # Goroutines
 //
 //	join              sends join requests until the member has a group
@@ -59,6 +65,8 @@
 //	runLeaderWatch    signals LeaderChanged
 //	runAnnounce       records the start in the Raft log
 //	runWhileLeader    calls Config.WhileLeader in each term in which this member leads
+//	runTimers         proposes the timers that are due while this member is the leader
+//	runContactCheck   wakes subscribers if this member has lost its group
 //	runShutdown       waits for the replica to stop, then stops everything else
 //
 // Close stops all of them. The gRPC and HTTP servers have their own goroutines.

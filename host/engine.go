@@ -9,8 +9,8 @@ import (
 )
 
 // Engine is an application's own transactional storage engine, such as SQLite or bbolt. Along with
-// the application's data it stores the host's metadata: the applied index, the members and the
-// client sessions. A restart therefore replays only the commands that the engine lacks.
+// the application's data it stores the host's metadata: the applied index, the members, the client
+// sessions, timers and events. A restart therefore replays only the commands that the engine lacks.
 //
 // The methods are called one at a time, except for Restore. The callbacks of Member.Read and
 // Member.ReadStale, and Querier.Query, run concurrently with all methods but Open and Close, and
@@ -98,6 +98,6 @@ func (s *engineState) query(m storage.Machine, q []byte) (answer []byte, err err
 type engineAdapter struct{ Engine }
 
 func (e engineAdapter) Apply(info hoststate.CommandInfo, command []byte) ([]byte, error) {
-	result, err := e.Engine.Apply(CommandInfo(info), command)
+	result, err := e.Engine.Apply(commandInfo(info), command)
 	return result, storable(err)
 }

@@ -20,5 +20,11 @@ func (m *Member) MarkForPromotion(ctx context.Context) error {
 	})
 }
 
+// AtLevel returns cfg for a member that supports only the given feature level.
+func AtLevel(level uint64, cfg Config) Config {
+	cfg.test.missingLevels = hoststate.FeatureLevel - level
+	return cfg
+}
+
 // CallSite is session.CallSite.
 var CallSite = session.CallSite

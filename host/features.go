@@ -15,11 +15,12 @@ var ErrVersion = hoststate.ErrVersion
 // ErrUpgradePending is returned for a proposal that members of an earlier release could not apply,
 // while the group is still compatible with that release: a proposal that is restricted to one
 // leader's term (8451e20), or that has an idempotency key or belongs to another group's RPC
-// (0.2.0). The command was not applied.
+// (0.2.0). The command was not applied. Timers and subscriptions also fail with it (0.7.0).
 var ErrUpgradePending = session.ErrUpgradePending
 
 // CommandInfo describes the command that is being applied. It is the same on all members, in a
-// replay after a crash, and in Recall, so Apply may depend on it.
+// replay after a crash, and in Recall, so Apply may depend on it. Its methods set timers and
+// publish events. In a CommandInfo that a test has constructed, they have no effect.
 type CommandInfo struct {
 	// Index is the index of the command's Raft entry; see Indexed.
 	Index Index
@@ -28,15 +29,21 @@ type CommandInfo struct {
 	// more than a minute away from those of most voters is not used. If Time gets that far ahead
 	// anyway, it keeps its lead and continues to pass at the normal rate.
 	//
-	// It is the zero Time while the group is compatible with release 8451e20 (see
-	// ErrUpgradePending), and never zero if Version is not.
+	// It is the zero Time only at feature level 0, which a group of an earlier release leaves as
+	// soon as all members are running and none has release 0.1.0, even with Config.HoldUpgrade.
 	Time time.Time
 	// Version is the group's application version; see Versioned.
 	Version uint64
+
+	effects *hoststate.Effects
+}
+
+func commandInfo(c hoststate.CommandInfo) CommandInfo {
+	return CommandInfo{Index: c.Index, Time: c.Time, Version: c.Version, effects: c.Effects}
 }
 
 // Informed is an optional interface for a StateMachine that needs the time or the application
-// version of each command. An on-disk state uses Batch.Time and Batch.Version.
+// version of each command, timers or events. An on-disk state uses the methods of Batch.
 type Informed interface {
 	// SetCommandInfo is called before each Apply.
 	SetCommandInfo(info CommandInfo)
@@ -65,10 +72,9 @@ func (m *Member) Version() uint64 {
 	return m.state.Versions().Version
 }
 
-// firstVersions returns the versions of a group that this member bootstraps.
+// firstVersions returns the versions of a group that this member bootstraps. HoldUpgrade does not
+// lower them, because a new group has no earlier program to roll back to.
 func (c *Config) firstVersions() hoststate.Versions {
-	if c.HoldUpgrade {
-		return hoststate.Versions{}
-	}
-	return hoststate.Versions{Level: hoststate.FeatureLevel, Version: c.State.maxVersion()}
+	level := hoststate.FeatureLevel - c.test.missingLevels
+	return hoststate.Versions{Level: level, Version: c.State.maxVersion()}
 }

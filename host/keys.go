@@ -24,6 +24,10 @@ func (r *Reader) ScanBack(from, to []byte) iter.Seq2[[]byte, []byte] {
 	return r.keys.ScanBack(from, to)
 }
 
+// LastEvent returns the sequence number of the latest event that the keys reflect, or 0. To follow
+// their changes, pass it to Member.Subscribe.
+func (r *Reader) LastEvent() uint64 { return r.keys.LastEvent() }
+
 // Batch holds the reads and writes of one command. Its writes are applied atomically and are
 // visible to its own reads. All members must make the same writes, in any order; see ErrDiverged.
 type Batch struct {
@@ -40,6 +44,17 @@ func (b *Batch) Time() time.Time { return b.batch.Info.Time }
 
 // Version returns the group's application version at this command; see Versioned.
 func (b *Batch) Version() uint64 { return b.batch.Info.Version }
+
+// Schedule sets a timer that applies command at the given time; see CommandInfo.Schedule.
+func (b *Batch) Schedule(name string, at time.Time, command []byte) error {
+	return b.batch.Info.Effects.Schedule(name, at, command)
+}
+
+// Cancel removes the pending timer with the given name, if there is one.
+func (b *Batch) Cancel(name string) { b.batch.Info.Effects.Cancel(name) }
+
+// Publish passes an event to the subscribers; see CommandInfo.Publish.
+func (b *Batch) Publish(event []byte) { b.batch.Info.Effects.Publish(event) }
 
 // Set sets the value of a key.
 func (b *Batch) Set(key, value []byte) { b.batch.Set(key, value) }

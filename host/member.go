@@ -59,6 +59,7 @@ type Member struct {
 	panics         panicGuard
 	caughtUp       atomic.Bool // has applied every write acknowledged before Open
 	changes        hoststate.Notifier
+	contactLosses  atomic.Uint64 // failures that runContactCheck has seen
 	contacts       contacts
 
 	// These components exist from Open.
@@ -93,7 +94,9 @@ type Member struct {
 
 	ctx    context.Context // canceled by Close or when the replica stops
 	cancel context.CancelFunc
-	// resign permanently stops Config.WhileLeader.
+	// serving is canceled by resign when Close begins. That permanently stops Config.WhileLeader,
+	// timers and subscriptions.
+	serving context.Context
 	resign  context.CancelFunc
 	running sync.WaitGroup
 	ended   chan struct{}
@@ -123,8 +126,7 @@ func Open(cfg Config) (_ *Member, err error) {
 		client: probe.Client{Dial: cfg.Dial, LookupHost: cfg.LookupHost},
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
-	var leading context.Context
-	leading, m.resign = context.WithCancel(m.ctx)
+	m.serving, m.resign = context.WithCancel(m.ctx)
 	if d, ok := m.cfg.State.(*Disk); ok {
 		d.memory = m.cfg.memoryLimits()
 	}
@@ -140,7 +142,7 @@ func Open(cfg Config) (_ *Member, err error) {
 			m.availability.Run(r)
 		}
 	})
-	m.running.Go(func() { m.runWhileLeader(leading) })
+	m.running.Go(func() { m.runWhileLeader(m.serving) })
 	go m.runShutdown()
 	return m, nil
 }

@@ -65,7 +65,7 @@ func (a application) Apply(info hoststate.CommandInfo, command []byte) ([]byte, 
 		s.SetIndex(info.Index)
 	}
 	if s, ok := a.StateMachine.(Informed); ok {
-		s.SetCommandInfo(CommandInfo(info))
+		s.SetCommandInfo(commandInfo(info))
 	}
 	result, err := a.StateMachine.Apply(command)
 	return result, storable(err)

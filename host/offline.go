@@ -1,9 +1,12 @@
 package host
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -14,7 +17,35 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-func init() { offline.Open, offline.Application = openOffline, applicationOf }
+func init() {
+	offline.Open, offline.Application, offline.FireTimers = openOffline, applicationOf, fireTimersOf
+	offline.MaxVersion = func(state any) uint64 { return state.(State).maxVersion() }
+	offline.SetClockOffset = func(cfg any, offset *atomic.Int64) {
+		cfg.(*Config).test.clockOffset = offset
+	}
+}
+
+// testSettings are the parts of a Config that only tests can set.
+type testSettings struct {
+	clockOffset   *atomic.Int64 // see clock.Config.Offset
+	missingLevels uint64        // makes the member act as a release with a lower feature level
+}
+
+func fireTimersOf(ctx context.Context, member any) (next time.Duration, pending bool, err error) {
+	m := member.(*Member)
+	if err := m.readBarrier(ctx); err != nil {
+		return 0, false, err
+	}
+	if err := m.fireTimers(ctx); err != nil {
+		return 0, false, err
+	}
+	// The leader's own proposal may have removed a timer whose successor is not visible yet.
+	if err := m.readBarrier(ctx); err != nil {
+		return 0, false, err
+	}
+	at, pending := m.state.Host().NextTimer()
+	return at.Sub(m.clock.Now()), pending, nil
+}
 
 func applicationOf(state any) any {
 	switch s := state.(type) {
@@ -32,7 +63,7 @@ type offlineState struct {
 	state State
 }
 
-func openOffline(state any, fs vfs.FS, dir string) (offline.State, error) {
+func openOffline(state any, fs vfs.FS, dir string, version uint64) (offline.State, error) {
 	s := state.(State)
 	if _, ok := s.(*engineState); ok {
 		fs = vfs.Default
@@ -43,7 +74,7 @@ func openOffline(state any, fs vfs.FS, dir string) (offline.State, error) {
 	o := offlineOptions(fs, dir)
 	o.First = hoststate.Initial{
 		Peers:    []hoststate.Peer{{Name: "a", ID: 1, Address: "a:1"}},
-		Versions: hoststate.Versions{Level: hoststate.FeatureLevel, Version: s.maxVersion()},
+		Versions: hoststate.Versions{Level: hoststate.FeatureLevel, Version: version},
 	}
 	m, err := s.open(o)
 	if err != nil {
@@ -58,7 +89,16 @@ func (s offlineState) entries(commands ...offline.Command) (all []group.Entry, p
 	pos = s.Position()
 	for _, c := range commands {
 		pos.Index++
-		framed := hoststate.AppendCommand(hoststate.AppendStamp(nil, c.Time, 0), c.Data)
+		framed := hoststate.AppendStamp(nil, c.Time, 0)
+		switch {
+		case c.Upgrade != 0:
+			to := hoststate.Versions{Level: hoststate.FeatureLevel, Version: c.Upgrade}
+			framed = hoststate.UpgradeCommand(to, pos.ConfigIndex, c.Time)
+		case c.Timer:
+			framed = hoststate.AppendTimer(framed)
+		default:
+			framed = hoststate.AppendCommand(framed, c.Data)
+		}
 		all = append(all, group.Entry{
 			Index: pos.Index, Term: pos.Term, Local: true, Commands: [][]byte{framed},
 		})
@@ -81,11 +121,10 @@ func (s offlineState) Execute(
 			results = append(results, fmt.Sprintf("result %q", r.Result))
 		}
 	}
-	if _, isDisk := s.state.(*Disk); isDisk {
-		writes = fmt.Sprintf("writes %016x", s.Host().TakeHash())
-	}
-	return results, writes, nil
+	return results, fmt.Sprintf("writes, timers and events %016x", s.Host().TakeHash()), nil
 }
+
+func (s offlineState) NextTimer() (time.Time, bool) { return s.Host().NextTimer() }
 
 func (s offlineState) Interrupt(c offline.Command) {
 	entries, pos := s.entries(c)

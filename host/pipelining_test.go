@@ -13,10 +13,10 @@ import (
 // TestPipeliningFollowsTheFeatureLevel proposes three commands while the leader is partitioned. At
 // level 0, the last two must wait for the first, and then share an entry.
 func TestPipeliningFollowsTheFeatureLevel(t *testing.T) {
-	for hold, wantEntries := range map[bool]int{true: 2, false: 3} {
+	for level, wantEntries := range map[uint64]int{0: 2, 1: 3} {
 		synctest.Test(t, func(t *testing.T) {
 			g := newJournals(t, journal.inMemory)
-			leader := g.run("a", journal{}, host.Config{HoldUpgrade: hold})
+			leader := g.run("a", journal{}, host.AtLevel(level, host.Config{}))
 			g.runAll(journal{}, "b")
 			g.settle()
 			g.network.Cut("a", "b")
@@ -35,7 +35,7 @@ func TestPipeliningFollowsTheFeatureLevel(t *testing.T) {
 			g.network.Heal()
 			proposals.Wait()
 			if len(slices.Compact(slices.Clone(indexes))) != wantEntries {
-				t.Errorf("hold %t: indexes %v, want %d entries", hold, indexes, wantEntries)
+				t.Errorf("level %d: indexes %v, want %d entries", level, indexes, wantEntries)
 			}
 		})
 	}

@@ -1,6 +1,7 @@
 package hosttest
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -22,6 +23,13 @@ const (
 	flushEvery = 3
 	// firstIndex is the index of the first command.
 	firstIndex = 2
+	// maxVersions is how many of the latest application versions are checked. A program that uses
+	// dates as versions would otherwise take forever.
+	maxVersions = 16
+	// timersPerCommand is how many timers can fire between two commands.
+	timersPerCommand = 4
+	// lastYear leaves out the timers that are not meant to fire.
+	lastYear = 2200
 	// blockedAfter is how long a write may take beside an open snapshot. suspectedAfter
 	// replaces it if exceeding the limit is no failure.
 	blockedAfter, suspectedAfter = 15 * time.Second, time.Second
@@ -32,10 +40,14 @@ type Workload struct {
 	// NewState returns a new, empty state on each call.
 	NewState func() host.State
 	// Commands are applied in order, with timestamps one second apart. Include every kind of
-	// command, some that are rejected, and some whose results depend on earlier ones.
+	// command, some that are rejected, and some whose results depend on earlier ones. Their timers
+	// fire when they are due, and after the last command.
 	Commands [][]byte
-	// Queries are run after each command. Check compares only results, writes to a host.Batch, the
-	// host.StateHasher and these responses, so they should reveal the rest of the state.
+	// MinVersion is the oldest application version that the program still implements.
+	MinVersion uint64
+	// Queries are run after each command. Check compares only results, writes to a host.Batch,
+	// timers, events, the host.StateHasher and these responses, so they should reveal the rest of
+	// the state.
 	Queries [][]byte
 	// NonBlockingSnapshots fails the test if a write waits for an open snapshot, because a slow
 	// backup would then stall the member. By default, Check only logs that.
@@ -54,6 +66,10 @@ type Workload struct {
 //     metadata;
 //   - crash recovery, by interrupting each command before it is stored, and replaying from what
 //     the state has kept. An Engine is closed in that case; power loss is not simulated.
+//
+// It does so for a new group at each application version from Workload.MinVersion to the state's
+// MaxVersion, and for one group that is upgraded through all of them and repeats the commands at
+// each. Of more than 16 versions, it checks the latest 16.
 //
 // Check must not be called inside synctest.Test, which it uses to change the clock. Closing the
 // state must therefore stop the goroutines that it has started.
@@ -76,11 +92,31 @@ func check(t *testing.T, w Workload, replays int, patience time.Duration) error 
 	for n := range w.Commands {
 		c.order = append(c.order, n)
 	}
+	newest := offline.MaxVersion(w.NewState())
+	if w.MinVersion > newest {
+		return fmt.Errorf("hosttest: Workload.MinVersion is %d, but the state's MaxVersion is %d",
+			w.MinVersion, newest)
+	}
+	oldest := newest - min(newest-w.MinVersion, maxVersions-1)
+	for older := range newest - oldest + 1 {
+		if err := c.checkVersions(newest-older, newest-older, replays); err != nil {
+			return err
+		}
+	}
+	if oldest == newest {
+		return nil
+	}
+	return c.checkVersions(oldest, newest, replays)
+}
+
+// checkVersions runs all checks on a state that starts at one version and is upgraded to another.
+func (c *checker) checkVersions(from, to uint64, replays int) error {
+	c.from, c.to = from, to
 	for _, step := range []struct {
 		run     func() error
 		failure string
 	}{
-		{func() error { return c.run(nil) }, "first run"},
+		{c.firstRun, "first run"},
 		{func() error { return c.checkDeterminism(replays) }, "the state machine is not " +
 			"deterministic; check for map iteration, the clock, random numbers and global " +
 			"variables"},
@@ -105,7 +141,7 @@ func check(t *testing.T, w Workload, replays int, patience time.Duration) error 
 func (c *checker) checkDeterminism(replays int) (err error) {
 	// A difference can be missed by chance, so all runs take place and the earliest one counts.
 	var first error
-	earliest := len(c.Commands)
+	earliest := len(c.steps)
 	for i := range replays {
 		if i%2 == 0 {
 			err = c.run(nil)
@@ -128,8 +164,10 @@ func (c *checker) checkDeterminism(replays int) (err error) {
 func (c *checker) checkBatches() error {
 	var rejected []int
 	for n, want := range c.want {
-		if want.result == offline.Rejection {
-			rejected = append(rejected, n)
+		s := c.steps[n]
+		if want.result == offline.Rejection && !s.Timer {
+			same := func(command []byte) bool { return bytes.Equal(command, s.Data) }
+			rejected = append(rejected, slices.IndexFunc(c.Commands, same))
 		}
 	}
 	if err := c.checkOrder(); err != nil {
@@ -140,11 +178,11 @@ func (c *checker) checkBatches() error {
 		return nil
 	}
 	mixed := *c
-	mixed.order, mixed.want = nil, nil
+	mixed.order = nil
 	for n := range c.Commands {
 		mixed.order = append(mixed.order, n, rejected[n%len(rejected)])
 	}
-	err := mixed.run(nil)
+	err := mixed.firstRun()
 	if err == nil {
 		err = mixed.checkOrder()
 	}
@@ -166,7 +204,7 @@ func (c *checker) checkOrder() error {
 				contrast("before", before.state, "after", now.state)))
 		}
 	}
-	for _, size := range []int{2, 3, len(c.order)} {
+	for _, size := range []int{2, 3, len(c.steps)} {
 		if err := c.withNewState(func() error { return c.applyInBatches(size) }); err != nil {
 			return fmt.Errorf("in batches of %d: %w", size, err)
 		}
@@ -176,7 +214,7 @@ func (c *checker) checkOrder() error {
 
 func (c *checker) applyInBatches(size int) error {
 	var all []offline.Command
-	for n := range c.order {
+	for n := range c.steps {
 		all = append(all, c.command(n))
 	}
 	n := 0
@@ -206,7 +244,7 @@ func (c *checker) crash(applied int) error {
 		}
 	}
 	durable := c.state.DurableIndex()
-	if applied < len(c.Commands) {
+	if applied < len(c.steps) {
 		c.state.Interrupt(c.command(applied))
 	}
 	if err := c.close(); err != nil {

@@ -102,3 +102,42 @@ func TestCheck(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckCoversVersionsTimersAndEvents(t *testing.T) {
+	for fault, want := range map[string]string{
+		"":        "",
+		"old":     `Commands[0] ("x") at version 1`,
+		"upgrade": `Commands[0] ("x") at version 2`,
+		"timer":   "the timer for 2030-01-01T01:00:00Z",
+		"event":   `Commands[0] ("x")`,
+		"dropped": "",
+	} {
+		runs := 0
+		apply := func(b *host.Batch, command []byte) ([]byte, error) {
+			runs++
+			random, version := fmt.Append(nil, runs), fmt.Append(nil, b.Version())
+			writer := string(b.Get(command))
+			b.Set(command, version)
+			switch {
+			case fault == "old" && b.Version() == 1, fault == "dropped" && b.Version() == 0,
+				fault == "upgrade" && b.Version() == 2 && writer == "1",
+				fault == "timer" && string(command) == "ring":
+				return random, nil
+			case fault == "event":
+				b.Publish(random)
+			}
+			return nil, b.Schedule("hourly", b.Time().Add(time.Hour), []byte("ring"))
+		}
+		err := check(t, Workload{
+			NewState: func() host.State {
+				d := host.OnDisk(apply)
+				d.MaxVersion = 2
+				return d
+			},
+			Commands: [][]byte{[]byte("x")}, MinVersion: 1,
+		}, 2, blockedAfter)
+		if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("fault %q: got %v, want %q", fault, err, want)
+		}
+	}
+}

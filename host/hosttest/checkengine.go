@@ -92,16 +92,17 @@ func (c *checker) commitBesideSnapshot(e host.Engine, metadata map[string][]byte
 
 // checkIsolation observes the engine between each Apply and its Commit.
 func (c *checker) checkIsolation(e host.Engine) error {
-	var info host.CommandInfo
-	if v, ok := e.(host.Versioned); ok {
-		info.Version = v.MaxVersion()
-	}
+	info := host.CommandInfo{Version: c.from}
 	if err := e.Commit(map[string][]byte{}); err != nil { // as in a new member
 		return err
 	}
-	for n := range c.order {
-		info.Index, info.Time = host.Index(firstIndex+n), c.command(n).Time
-		if err := c.checkTransaction(e, info, c.command(n).Data); err != nil {
+	for n, s := range c.steps {
+		info.Version = max(info.Version, s.Upgrade)
+		if s.Timer || s.Upgrade != 0 {
+			continue
+		}
+		info.Index, info.Time = host.Index(firstIndex+n), s.Time
+		if err := c.checkTransaction(e, info, s.Data); err != nil {
 			return c.errorAt(n, err)
 		}
 	}

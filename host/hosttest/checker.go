@@ -23,12 +23,20 @@ type checker struct {
 	memory    vfs.FS
 	patience  time.Duration // see blockedAfter
 	instances int
-	order     []int         // the steps of a run, as indexes of Commands
+	from, to  uint64        // a run applies Commands at each of these application versions
+	order     []int         // the indexes of Commands that a run applies at each version
+	steps     []step        // of a run, as the first one has planned them
 	want      []observation // of the first run, by step
 
 	state       offline.State // nil if it is closed
 	application any           // of the latest state
 	dir         string
+}
+
+// step is a command of the workload, a timer or an upgrade.
+type step struct {
+	offline.Command
+	name string
 }
 
 // observation describes the effects of a command, and the state after it.
@@ -44,12 +52,65 @@ type difference struct {
 // with the number of commands applied.
 func (c *checker) run(disturb func(applied int) error) error {
 	return c.withNewState(func() error {
-		for n := range c.order {
+		for n := range c.steps {
 			if err := c.step(n, disturb); err != nil {
 				return err
 			}
 		}
 		return nil
+	})
+}
+
+// firstRun applies the commands at each version, and the timers that they set. It records these
+// steps and their effects for the later runs.
+func (c *checker) firstRun() error {
+	c.steps, c.want = nil, nil
+	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	add := func(command offline.Command, name string) error {
+		command.Time = now
+		c.steps = append(c.steps, step{command, name})
+		return c.step(len(c.steps)-1, nil)
+	}
+	// fire is limited because a timer can set the next one. If wait is set, time passes.
+	fire := func(limit int, wait bool) error {
+		for range limit {
+			at, pending := c.state.NextTimer()
+			if !pending || (at.After(now) && !wait) || at.Year() > lastYear {
+				break
+			}
+			if at.After(now) {
+				now = at.UTC()
+			}
+			name := "the timer for " + at.UTC().Format(time.RFC3339Nano)
+			if err := add(offline.Command{Timer: true}, name); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return c.withNewState(func() error {
+		for version := c.from; ; version++ {
+			for _, i := range c.order {
+				name := fmt.Sprintf("Commands[%d] (%.100q)", i, c.Commands[i])
+				if c.to > 0 {
+					name += fmt.Sprintf(" at version %d", version)
+				}
+				if err := add(offline.Command{Data: c.Commands[i]}, name); err != nil {
+					return err
+				}
+				now = now.Add(time.Second)
+				if err := fire(timersPerCommand, false); err != nil {
+					return err
+				}
+			}
+			if version == c.to {
+				return fire(timersPerCommand+len(c.steps), true)
+			}
+			name := fmt.Sprintf("the upgrade to version %d", version+1)
+			if err := add(offline.Command{Upgrade: version + 1}, name); err != nil {
+				return err
+			}
+		}
 	})
 }
 
@@ -73,14 +134,10 @@ func (c *checker) step(n int, disturb func(applied int) error) error {
 		c.compare(n, want.state, state))
 }
 
-func (c *checker) command(n int) offline.Command {
-	return offline.Command{
-		Data: c.Commands[c.order[n]], Time: time.Date(2030, 1, 1, 0, 0, n, 0, time.UTC),
-	}
-}
+func (c *checker) command(n int) offline.Command { return c.steps[n].Command }
 
 func (c *checker) errorAt(n int, err error) error {
-	return fmt.Errorf("at Commands[%d] (%.100q): %w", c.order[n], c.command(n).Data, err)
+	return fmt.Errorf("at %s: %w", c.steps[n].name, err)
 }
 
 // compareState checks the state against that of the first run after step n.
@@ -126,7 +183,7 @@ func (c *checker) openNew() error {
 func (c *checker) open() (err error) {
 	state := c.NewState()
 	c.application = offline.Application(state)
-	c.state, err = offline.Open(state, c.memory, c.dir)
+	c.state, err = offline.Open(state, c.memory, c.dir, c.from)
 	return err
 }
 

@@ -76,7 +76,7 @@ func (c *checker) takeSlowSnapshots() (all []*snapshot, err error) {
 		}
 		return err
 	}
-	for n := 0; n < len(c.order) && err == nil; n++ {
+	for n := 0; n < len(c.steps) && err == nil; n++ {
 		var view group.View
 		err = c.besideSnapshots(func() (err error) {
 			if err = c.step(n, nil); err == nil {

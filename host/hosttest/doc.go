@@ -1,14 +1,14 @@
 // Package hosttest runs groups of package host inside a test, on an in-memory network and in-memory
 // disks with fault injection.
 //
-//	network := hosttest.NewNetwork()
-//	m, err := host.Open(network.Config("a", host.Config{
-//		Bootstrap: true, State: host.InMemory(&counter{}),
-//	}))
+//	g := hosttest.Start(t, newConfig) // the function that configures the application's main
+//	client := pb.NewExampleClient(g.Client())
 //	...
-//	network.Cut("a", "b")
+//	g.Crash(g.Leader())
+//	g.Advance(10 * time.Minute)
 //
-// Check tests an application's state machine without a group.
+// For other topologies, open each member on a Network. Check tests an application's state machine
+// without a group.
 //
 // Members are identified by their host.Config.ID and have the address ID:1. A Network starts no
 // goroutines.

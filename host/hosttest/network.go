@@ -7,12 +7,14 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/kvorum/kvorum/host"
+	"github.com/kvorum/kvorum/host/internal/offline"
 )
 
 // connBytes is the buffer size of a connection in each direction.
@@ -23,6 +25,8 @@ const segmentBytes = 256 << 10
 
 // Network connects members and clients in memory. Its methods are safe for concurrent use.
 type Network struct {
+	clockOffset atomic.Int64 // of all members, in nanoseconds
+
 	mu        sync.Mutex
 	listeners map[string]*bufconn.Listener // by name
 	disks     map[string]*vfs.MemFS
@@ -58,6 +62,7 @@ func (n *Network) Config(name string, cfg host.Config) host.Config {
 func (n *Network) ConfigAt(name, place string, cfg host.Config) host.Config {
 	cfg.ID, cfg.Address, cfg.DataDir = name, Address(place), "data"
 	cfg.Listener, cfg.Dial = n.Listen(place), n.Dial(place)
+	offline.SetClockOffset(&cfg, &n.clockOffset)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.disks[name] == nil {
@@ -72,6 +77,11 @@ func (n *Network) ConfigAt(name, place string, cfg host.Config) host.Config {
 	}
 	return cfg
 }
+
+// Advance moves the group's time forward on all members, including those that start later. Timers
+// that become due fire soon afterward; Group.Advance waits for them. Raft's timeouts, the deadlines
+// of contexts and time.Now are not affected.
+func (n *Network) Advance(d time.Duration) { n.clockOffset.Add(int64(max(d, 0))) }
 
 // Address returns the address of the named member.
 func Address(name string) string { return name + ":1" }

@@ -28,7 +28,10 @@ type Config struct {
 	Voters func() []time.Time
 	// Replicated returns the time of the last applied command.
 	Replicated func() time.Time
-	Logger     *slog.Logger
+	// Offset, if not nil, is added to every timestamp. A test moves the time of a whole group with
+	// it. The members share it, so the comparison of their clocks leaves it out.
+	Offset *atomic.Int64
+	Logger *slog.Logger
 }
 
 // Clock provides the timestamps of commands. It is safe for concurrent use.
@@ -78,7 +81,14 @@ func (c *Clock) Now() time.Time {
 			stamp = expected
 		}
 	}
-	return time.Unix(0, stamp)
+	return time.Unix(0, stamp).Add(c.offset())
+}
+
+func (c *Clock) offset() time.Duration {
+	if c.cfg.Offset == nil {
+		return 0
+	}
+	return time.Duration(c.cfg.Offset.Load())
 }
 
 func clocksAgree(a, b time.Time) bool { return a.Sub(b).Abs() <= maxClockSkew }
@@ -143,7 +153,8 @@ func (c *Clock) Run(ctx context.Context) {
 
 // check compares the system clock with those of the voters.
 func (c *Clock) check() {
-	if warning := c.update(c.cfg.Voters(), c.cfg.Replicated()); warning != "" {
+	warning := c.update(c.cfg.Voters(), c.cfg.Replicated().Add(-c.offset()))
+	if warning != "" {
 		c.cfg.Logger.Warn(warning, "system-time", c.System(), "timestamp", c.Now())
 	}
 }

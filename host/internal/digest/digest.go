@@ -16,3 +16,8 @@ func Mix(hash, value uint64) uint64 {
 func Bytes(b []byte) uint64 {
 	return uint64(len(b))<<32 | uint64(crc32.Checksum(b, castagnoli))
 }
+
+// Write returns the hash of one write of a command.
+func Write(operation uint64, a, b []byte) uint64 {
+	return Mix(Mix(Mix(operation, Bytes(a)), Bytes(b)), 0)
+}

@@ -23,6 +23,8 @@ const (
 	kindReport     = 9 // a member's hash at a checkpoint
 	// kindConditional is kindNumbered with a conditional header. It requires feature level 3.
 	kindConditional = 10
+	// kindTimer follows a stamp, and fires the earliest timer if it is due. It requires level 4.
+	kindTimer = 11
 )
 
 // kindNewGroup is the command that starts a new group. It is applied offline and never logged.
@@ -49,6 +51,9 @@ func AppendStamp(b []byte, now time.Time, term uint64) []byte {
 	b = binary.BigEndian.AppendUint64(append(b, kindStamped), uint64(now.UnixNano()))
 	return binary.AppendUvarint(b, term)
 }
+
+// AppendTimer appends the command that fires a timer to the result of AppendStamp.
+func AppendTimer(stamp []byte) []byte { return append(stamp, kindTimer) }
 
 // OpenCommand opens a session. Its result is the session ID, as an unsigned varint.
 func OpenCommand() []byte { return []byte{kindOpen} }

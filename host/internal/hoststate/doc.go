@@ -1,6 +1,7 @@
 // Package hoststate is the metadata that package host replicates alongside the application's state:
 // the member table, the client sessions, the feature level and the application version, the
-// replicated clock, and the checkpoints that detect divergence between members.
+// replicated clock, the timers, the latest events, and the checkpoints that detect divergence
+// between members.
 //
 // Every command in the Raft log passes through State.Apply, which executes the host's own commands
 // and unwraps those of the application. Applying is deterministic. The package starts no goroutines

@@ -19,6 +19,9 @@ var ErrLocalFailure = errors.New("local failure")
 // ErrLeadershipLost is documented as host.ErrLeadershipLost.
 var ErrLeadershipLost = errors.New("leadership was lost before the command was replicated")
 
+// ErrEventsLost is documented as host.ErrEventsLost.
+var ErrEventsLost = errors.New("events are no longer available")
+
 var errNoCommand = errors.New("empty command")
 
 var errMalformedCommand = errors.New("malformed command")

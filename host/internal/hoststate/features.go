@@ -14,14 +14,15 @@ import (
 // FeatureLevel is the highest feature level that this release supports. At level 0, a group logs
 // and stores only what release 8451e20 can read. Level 1 adds application versions, timestamps,
 // term fencing, checkpoints and pipelining. Level 2 adds implicit sessions, and matches retried
-// commands by their content. Level 3 adds kindConditional.
-const FeatureLevel = 3
+// commands by their content. Level 3 adds kindConditional, and level 4 timers and events.
+const FeatureLevel = 4
 
-// CommandInfo converts to host.CommandInfo, which documents the fields.
+// CommandInfo has the contents of host.CommandInfo, which documents the fields.
 type CommandInfo struct {
 	Index   group.Index
 	Time    time.Time
 	Version uint64
+	Effects *Effects
 }
 
 // Versions is a feature level and an application version.
@@ -92,7 +93,7 @@ func (s *State) checkSupported(v Versions) error {
 
 // Info describes the current command.
 func (s *State) Info() CommandInfo {
-	info := CommandInfo{Index: s.entry.index, Version: s.features().Version}
+	info := CommandInfo{Index: s.entry.index, Version: s.features().Version, Effects: &s.effects}
 	if s.running.clock != 0 {
 		info.Time = time.Unix(0, s.running.clock).UTC()
 	}

@@ -31,6 +31,9 @@ func (s *State) applyNewGroup(payload []byte) session.Reply {
 		return session.Reply{Err: err}
 	}
 	s.sessions.MoveToGroup(g.ID, g.KeepSessions, s.changed)
+	if s.Versions().Level >= EffectsLevel {
+		s.events.restart(uint64(s.entry.index), s.changed)
+	}
 	if f := *s.features(); f.Checkpoint != nil { // the old voters will never report
 		f.Checkpoint = nil
 		s.setFeatures(f)

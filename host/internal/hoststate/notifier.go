@@ -25,6 +25,9 @@ func (n *Notifier) Next() <-chan struct{} {
 	}
 }
 
+// Awaited reports whether Next has been called since the last notification.
+func (n *Notifier) Awaited() bool { return n.waiting.Load() != nil }
+
 // Notify wakes the callers of Next.
 func (n *Notifier) Notify() {
 	if n == nil {

@@ -46,6 +46,12 @@ func (s *State) Each(f func(key, value []byte) error) error {
 			return err
 		}
 	}
+	if err := s.timers.each(f); err != nil {
+		return err
+	}
+	if err := s.events.each(f); err != nil {
+		return err
+	}
 	return s.sessions.Each(f)
 }
 
@@ -56,7 +62,12 @@ func (s *State) Load(read func(add func(key, value []byte) error) error) error {
 	if err := read(next.loadRecord); err != nil {
 		return err
 	}
+	if err := next.events.finishLoad(); err != nil {
+		return err
+	}
 	next.sessions.FinishLoad()
+	s.timers.replace(&next.timers)
+	s.events.replace(&next.events)
 	s.sessions, s.running = next.sessions, next.running
 	s.latestTime.Store(s.running.clock)
 	s.current.Store(next.current.Load())
@@ -77,6 +88,14 @@ func (s *State) loadRecord(key, value []byte) error {
 			return fmt.Errorf("decode member table: %w", err)
 		}
 		return nil
+	}
+	if len(key) > 0 {
+		switch key[0] {
+		case timerPrefix:
+			return s.timers.load(key, value)
+		case eventPrefix, LastEventKey[0]:
+			return s.events.load(key, value)
+		}
 	}
 	return s.sessions.Load(key, value)
 }

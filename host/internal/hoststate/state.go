@@ -44,6 +44,9 @@ type State struct {
 	changed  session.Recorder // receives modified records; may be nil
 	current  atomic.Pointer[features]
 	running  running
+	timers   timerTable
+	events   eventHistory
+	effects  Effects // of the command being applied
 
 	// The following fields are local to this member.
 	opts         Options
@@ -79,6 +82,8 @@ func New(first Initial, opts Options) *State {
 		table: &MemberTable{Peers: first.Peers}, sessions: session.NewTable(first.Group),
 		opts: opts, checkpointed: make(chan struct{}, 1),
 	}
+	s.timers.byName, s.timers.sooner = make(map[string]*timer), make(chan struct{}, 1)
+	s.events.records, s.effects.state = make(map[uint64][]byte), s
 	if first.Versions.Level > 0 {
 		s.current.Store(&features{Versions: first.Versions})
 		s.running.hash = firstHash
@@ -109,6 +114,9 @@ func (s *State) Apply(command []byte, run Executor) session.Reply {
 		command, err := s.applyStamp(rest)
 		if err != nil {
 			return session.Reply{Err: err}
+		}
+		if len(command) == 1 && command[0] == kindTimer {
+			return s.applyTimer(run)
 		}
 		if len(command) == 0 || command[0] != kindCommand && command[0] != kindNumbered &&
 			command[0] != kindConditional {
@@ -160,7 +168,9 @@ func (s *State) Apply(command []byte, run Executor) session.Reply {
 
 // runCommand executes an application command, and records its effects.
 func (s *State) runCommand(command []byte, run Executor) session.Reply {
+	s.effects.open = true
 	r, writes := run(command)
+	writes += s.effects.finish(r.Err == nil)
 	if errors.Is(r.Err, ErrLocalFailure) {
 		return s.halt(fmt.Errorf("failed to apply the command at index %d: %w: fix the cause and "+
 			"restart this member, which then applies the command again", s.entry.index, r.Err))
@@ -172,6 +182,7 @@ func (s *State) runCommand(command []byte, run Executor) session.Reply {
 // EndBatch is called after a batch of entries has become visible to readers.
 func (s *State) EndBatch(flush func() error) error {
 	s.latestTime.Store(s.running.clock)
+	s.ExposeEvents()
 	s.opts.Notifier.Notify()
 	if !s.mustFlush {
 		return nil

@@ -24,6 +24,11 @@ func appKey(key []byte) []byte {
 // Get returns the value of key, or nil if the key does not exist.
 func (r *Reader) Get(key []byte) []byte { return r.get(appKey(key)) }
 
+// LastEvent returns the sequence number of the latest event, or 0.
+func (r *Reader) LastEvent() uint64 {
+	return hoststate.DecodeLastEvent(r.get(hostKey(hoststate.LastEventKey)))
+}
+
 func (r *Reader) get(key []byte) []byte {
 	value, closer, err := r.from.Get(key)
 	if errors.Is(err, pebbledb.ErrNotFound) {
@@ -102,30 +107,25 @@ type Batch struct {
 	Reader
 	batch pebbledb.Batch
 	Info  hoststate.CommandInfo
-	// writes is the sum of hashWrite over all writes, so that their order does not matter.
+	// writes is the sum of digest.Write over all writes, so that their order does not matter.
 	writes uint64
 }
 
 // Set sets the value of a key.
 func (b *Batch) Set(key, value []byte) {
-	b.writes += hashWrite(1, key, value)
+	b.writes += digest.Write(1, key, value)
 	b.err = errors.Join(b.err, b.batch.Set(appKey(key), value))
 }
 
 // Delete deletes a key if it exists.
 func (b *Batch) Delete(key []byte) {
-	b.writes += hashWrite(2, key, nil)
+	b.writes += digest.Write(2, key, nil)
 	b.err = errors.Join(b.err, b.batch.Delete(appKey(key)))
 }
 
 // DeleteRange deletes the keys in [from, to), with the same bounds as Scan.
 func (b *Batch) DeleteRange(from, to []byte) {
 	low, high := bounds(from, to)
-	b.writes += hashWrite(3, low, high)
+	b.writes += digest.Write(3, low, high)
 	b.err = errors.Join(b.err, b.batch.DeleteRange(low, high))
-}
-
-// hashWrite returns the hash of one write to a Batch.
-func hashWrite(operation uint64, a, b []byte) uint64 {
-	return digest.Mix(digest.Mix(digest.Mix(operation, digest.Bytes(a)), digest.Bytes(b)), 0)
 }

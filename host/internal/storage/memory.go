@@ -104,6 +104,7 @@ func (m *Memory) applyLocked(entries []group.Entry, pos *group.Position) error {
 		return err
 	}
 	m.pos.Store(pos)
+	m.host.ExposeEvents() // under the lock, so that LastEvent matches the state in every read
 	return nil
 }
 

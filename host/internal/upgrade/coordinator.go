@@ -27,11 +27,11 @@ type State interface {
 
 // Config has the settings and the operations of the member that a Coordinator uses.
 type Config struct {
-	Self       group.MemberID
-	MaxVersion uint64 // of the application
-	Hold       bool   // host.Config.HoldUpgrade
-	State      State
-	IsLeader   func() bool
+	Self      group.MemberID
+	Supported hoststate.Versions // the highest that the program implements
+	Hold      bool               // host.Config.HoldUpgrade
+	State     State
+	IsLeader  func() bool
 	// Progress returns nil unless the member is the leader.
 	Progress func(context.Context) ([]core.Progress, error)
 	// Propose replicates a command, with a timeout, and returns its index.
@@ -50,8 +50,7 @@ type Coordinator struct {
 
 // New returns a coordinator that has no announcements yet.
 func New(cfg Config) *Coordinator {
-	newest := hoststate.Versions{Level: hoststate.FeatureLevel, Version: cfg.MaxVersion}
-	return &Coordinator{cfg: cfg, own: support{newest, cfg.Hold}}
+	return &Coordinator{cfg: cfg, own: support{cfg.Supported, cfg.Hold}}
 }
 
 // Announcement returns the text for this member's handshakes.
@@ -97,8 +96,13 @@ func (c *Coordinator) commonSupport(
 		if id == c.cfg.Self {
 			s = c.own
 		}
-		if s.hold || s.Level == 0 {
+		if s.Level == 0 {
 			return hoststate.Versions{}, false
+		}
+		if s.hold {
+			// Level 0 is not held, because its commands have no time. An upgrade never lowers a
+			// number, so this keeps every other level and version.
+			s.Versions = hoststate.Versions{Level: 1}
 		}
 		common.Level, common.Version = min(common.Level, s.Level), min(common.Version, s.Version)
 	}

@@ -21,7 +21,7 @@ func (s *fixedState) Versions() hoststate.Versions { return hoststate.Versions{L
 // rejected after it.
 func TestPeerOfRelease8451e20(t *testing.T) {
 	s := new(fixedState)
-	c := New(Config{Self: 2, State: s})
+	c := New(Config{Self: 2, State: s, Supported: hoststate.Versions{Level: 1}})
 	greet := func(g transport.Greeting, wantErr error, wantUpgrade bool) {
 		t.Helper()
 		g.From = 1
