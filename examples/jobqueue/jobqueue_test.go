@@ -127,7 +127,7 @@ func TestVisibilityTimeout(t *testing.T) {
 			began := time.Now()
 			j, err := c.dequeue(t.Context(), time.Second)
 			g.check(err)
-			if took := time.Since(began); took < after || took > after+3*expiryInterval {
+			if took := time.Since(began); took < after || took > after+100*time.Millisecond {
 				t.Errorf("dequeue took %v, want %v", took, after)
 			}
 			return j

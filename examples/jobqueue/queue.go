@@ -3,8 +3,8 @@ package main
 import (
 	"encoding/binary"
 	"encoding/json"
-	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -19,18 +19,14 @@ const (
 	latestVersion = extendVersion
 )
 
-const (
-	// maxVisibility bounds a visibility timeout.
-	maxVisibility = 24 * time.Hour
-	// maxExpiries bounds the work of one "expire" command.
-	maxExpiries = 1000
-)
+// maxVisibility bounds a visibility timeout.
+const maxVisibility = 24 * time.Hour
 
 // command is an entry of the Raft log, encoded as JSON. Its result is a job.
 type command struct {
 	Op         string
 	Payload    string        `json:",omitempty"` // enqueue
-	Receipt    uint64        `json:",omitempty"` // ack, extend
+	Receipt    uint64        `json:",omitempty"` // ack, extend, expire
 	Visibility time.Duration `json:",omitempty"` // dequeue, extend
 }
 
@@ -40,8 +36,7 @@ type job struct {
 	Payload  string
 	Attempts int
 	// Receipt identifies the latest delivery. It increases, so it can serve as a fencing token.
-	Receipt  uint64
-	Deadline int64 // in Unix nanoseconds
+	Receipt uint64
 }
 
 // stats holds the queue's counters.
@@ -52,10 +47,9 @@ type stats struct {
 
 // Key prefixes. Numbers in keys are big-endian, so that scans return them in order.
 const (
-	readyPrefix    = 'r' // ID: job
-	leasedPrefix   = 'l' // receipt: job
-	deadlinePrefix = 'd' // deadline, receipt: receipt
-	statsPrefix    = 's' // stats
+	readyPrefix  = 'r' // ID: job
+	leasedPrefix = 'l' // receipt: job
+	statsPrefix  = 's' // stats
 )
 
 func key(prefix byte, numbers ...uint64) []byte {
@@ -97,6 +91,10 @@ func apply(b *host.Batch, data []byte) (_ []byte, err error) {
 	q := queue{b, readStats(&b.Reader)}
 	var j job
 	switch {
+	case (c.Op == "dequeue" || c.Op == "extend") &&
+		(c.Visibility <= 0 || c.Visibility > maxVisibility):
+		err = fmt.Errorf("visibility timeout %v: expected a positive duration up to %v",
+			c.Visibility, maxVisibility)
 	case c.Op == "enqueue":
 		j.ID = q.newID()
 		q.makeReady(job{ID: j.ID, Payload: c.Payload})
@@ -105,7 +103,7 @@ func apply(b *host.Batch, data []byte) (_ []byte, err error) {
 	case c.Op == "ack":
 		_, err = q.endLease(c.Receipt)
 	case c.Op == "expire":
-		err = q.expire()
+		err = q.expire(c.Receipt)
 	case c.Op == "extend" && b.Version() >= extendVersion:
 		err = q.extend(c.Receipt, c.Visibility)
 	default:
@@ -135,39 +133,27 @@ func (q *queue) makeReady(j job) {
 }
 
 // dequeue leases the oldest ready job, if there is one.
-func (q *queue) dequeue(visibility time.Duration) (j job, err error) {
-	deadline, err := q.deadline(visibility)
-	if err != nil {
-		return job{}, err
-	}
+func (q *queue) dequeue(visibility time.Duration) (job, error) {
 	for k, value := range q.Scan(key(readyPrefix), key(readyPrefix+1)) {
-		j = decode[job](value)
-		j.Attempts, j.Receipt, j.Deadline = j.Attempts+1, q.newID(), deadline
+		j := decode[job](value)
+		j.Attempts, j.Receipt = j.Attempts+1, q.newID()
 		q.Delete(k)
 		q.Ready--
-		q.lease(j)
-		break
+		return j, q.lease(j, visibility)
 	}
-	return j, nil
+	return job{}, nil
 }
 
-// deadline uses the command's replicated timestamp. The local clock differs between members.
-func (q *queue) deadline(visibility time.Duration) (int64, error) {
-	if visibility <= 0 || visibility > maxVisibility {
-		return 0, fmt.Errorf("visibility timeout %v: expected a positive duration up to %v",
-			visibility, maxVisibility)
-	}
-	if q.Time().IsZero() {
-		return 0, errors.New("the group has no timestamps: restart it without --hold-upgrade")
-	}
-	return q.Time().Add(visibility).UnixNano(), nil
-}
-
-func (q *queue) lease(j job) {
+// lease stores a leased job, and sets the timer that makes it ready again.
+func (q *queue) lease(j job, visibility time.Duration) error {
 	q.Set(key(leasedPrefix, j.Receipt), encode(j))
-	q.Set(key(deadlinePrefix, uint64(j.Deadline), j.Receipt), encode(j.Receipt))
 	q.Leased++
+	// The command's replicated timestamp is the same on all members, unlike the local clock.
+	return q.Schedule(timerName(j.Receipt), q.Time().Add(visibility),
+		encode(command{Op: "expire", Receipt: j.Receipt}))
 }
+
+func timerName(receipt uint64) string { return strconv.FormatUint(receipt, 10) }
 
 // endLease removes a leased job and returns it.
 func (q *queue) endLease(receipt uint64) (job, error) {
@@ -177,7 +163,7 @@ func (q *queue) endLease(receipt uint64) (job, error) {
 			"acknowledged, or its visibility timeout has expired", receipt)
 	}
 	q.Delete(key(leasedPrefix, receipt))
-	q.Delete(key(deadlinePrefix, uint64(j.Deadline), receipt))
+	q.Cancel(timerName(receipt))
 	q.Leased--
 	return j, nil
 }
@@ -188,30 +174,16 @@ func (q *queue) extend(receipt uint64, visibility time.Duration) error {
 	if err != nil {
 		return err
 	}
-	j.Deadline, err = q.deadline(visibility)
-	q.lease(j)
-	return err
+	return q.lease(j, visibility)
 }
 
-// expire makes the overdue jobs ready again.
-func (q *queue) expire() error {
-	for _, receipt := range overdue(&q.Reader, q.Time()) {
-		j, err := q.endLease(receipt)
-		if err != nil {
-			return err
-		}
-		q.makeReady(j)
-		q.Expired++
+// expire makes a job ready again.
+func (q *queue) expire(receipt uint64) error {
+	j, err := q.endLease(receipt)
+	if err != nil {
+		return err
 	}
+	q.makeReady(j)
+	q.Expired++
 	return nil
-}
-
-// overdue returns the receipts of up to maxExpiries jobs whose deadline is before now.
-func overdue(r *host.Reader, now time.Time) (receipts []uint64) {
-	for _, value := range r.Scan(key(deadlinePrefix), key(deadlinePrefix, uint64(now.UnixNano()))) {
-		if receipts = append(receipts, decode[uint64](value)); len(receipts) == maxExpiries {
-			break
-		}
-	}
-	return receipts
 }

@@ -12,20 +12,13 @@ import (
 	"github.com/kvorum/kvorum/host"
 )
 
-const (
-	// expiryInterval is how often the leader looks for overdue jobs.
-	expiryInterval = 100 * time.Millisecond
-	// maxWait bounds a long poll, because a graceful shutdown waits for calls in flight.
-	maxWait = 2 * time.Second
-)
+// maxWait bounds a long poll, because a graceful shutdown waits for calls in flight.
+const maxWait = 2 * time.Second
 
 // configure makes cfg a member of the job queue.
 func configure(cfg *host.Config, state *host.Disk) {
 	cfg.State, cfg.StopOnDivergence, cfg.ServeBackups = state, true, true
 	cfg.RestoreTestState = func() host.State { return newQueue(state.MaxVersion) }
-	cfg.WhileLeader = func(ctx context.Context, m *host.Member) error {
-		return expireJobs(ctx, m, state)
-	}
 	cfg.Services = func(m *host.Member, r grpc.ServiceRegistrar) {
 		s := &server{member: m, state: state}
 		queuepb.RegisterQueueServer(r, s)
@@ -34,27 +27,6 @@ func configure(cfg *host.Config, state *host.Disk) {
 				func(n stats) int { return n.Ready }),
 			s.gauge("jobqueue_leased_jobs", "Number of jobs that workers are processing.",
 				func(n stats) int { return n.Leased }))
-	}
-}
-
-// expireJobs runs on the leader only. ctx ties its proposals to the leader's term, so the group
-// rejects those of a deposed leader.
-func expireJobs(ctx context.Context, m *host.Member, state *host.Disk) error {
-	for {
-		select {
-		case <-time.After(expiryInterval):
-		case <-ctx.Done():
-			return nil
-		}
-		err := state.View(func(r *host.Reader) (err error) {
-			if len(overdue(r, time.Now())) > 0 {
-				_, err = m.Propose(ctx, encode(command{Op: "expire"}))
-			}
-			return err
-		})
-		if err != nil {
-			return err // the host logs it and calls this function again
-		}
 	}
 }
 

@@ -117,7 +117,7 @@ func TestHistory(t *testing.T) {
 	if len(h.lines) != maxLines || len(h.sent) != maxSenders || len(h.senders) != maxSenders {
 		t.Errorf("%d lines and %d senders are kept", len(h.lines), len(h.sent))
 	}
-	lines, upTo, _ := h.after(0, "room")
+	lines, upTo := h.after(0, "room")
 	if oldest := h.last - maxLines + 1; len(lines) == 0 || lines[0].ID != oldest ||
 		upTo != oldest+uint64(len(lines))-1 {
 		t.Errorf("oldest retained line is %v", lines[:1])

@@ -30,13 +30,9 @@ type history struct {
 	// sent maps each sender to its latest sequence number. senders lists them in eviction order.
 	sent    map[string]uint64
 	senders []string
-	// changed is closed when lines are added.
-	changed chan struct{}
 }
 
-func newHistory() *history {
-	return &history{sent: make(map[string]uint64), changed: make(chan struct{})}
-}
+func newHistory() *history { return &history{sent: make(map[string]uint64)} }
 
 // Apply implements host.StateMachine.
 func (h *history) Apply(data []byte) ([]byte, error) {
@@ -52,7 +48,6 @@ func (h *history) Apply(data []byte) ([]byte, error) {
 	if len(h.lines) > maxLines {
 		h.lines = h.lines[1:]
 	}
-	h.announce()
 	return nil, nil
 }
 
@@ -73,18 +68,12 @@ func (h *history) isNew(sender string, n uint64) bool {
 	return true
 }
 
-func (h *history) announce() {
-	close(h.changed)
-	h.changed = make(chan struct{})
-}
-
-// after returns a room's lines after sequence number n, and the last number that it scanned. If
-// there are no later lines, it returns a channel that is closed when one arrives.
-func (h *history) after(n uint64, room string) (out []line, upTo uint64, changed chan struct{}) {
+// after returns a room's lines after sequence number n, and the last number that it scanned.
+func (h *history) after(n uint64, room string) (out []line, upTo uint64) {
 	const most = 1000 // limits how long one client holds the state machine
 	first := h.last - uint64(len(h.lines)) + 1
 	if n >= h.last {
-		return nil, n, h.changed
+		return nil, n
 	}
 	from := max(n+1, first) - first
 	look := h.lines[from:min(from+most, uint64(len(h.lines)))]
@@ -93,7 +82,7 @@ func (h *history) after(n uint64, room string) (out []line, upTo uint64, changed
 			out = append(out, l)
 		}
 	}
-	return out, look[len(look)-1].ID, nil
+	return out, look[len(look)-1].ID
 }
 
 // Snapshot implements host.StateMachine. It writes a get record for each sender, then a record for
@@ -121,9 +110,7 @@ func (h *history) Restore(r io.Reader) error {
 		l, err := command.ReadRecord(b)
 		switch {
 		case errors.Is(err, io.EOF):
-			restored.changed = h.changed
 			*h = *restored
-			h.announce()
 			return nil
 		case err != nil:
 			return err

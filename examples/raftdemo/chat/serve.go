@@ -136,8 +136,8 @@ func (r *reader) follow(n uint64) {
 func (r *reader) send(ctx context.Context, n uint64, room string) {
 	for ctx.Err() == nil {
 		var lines []line
-		var changed chan struct{}
-		r.s.Member.ReadStale(func() { lines, n, changed = r.h.after(n, room) })
+		changed, before := r.s.Member.Changed(), n
+		r.s.Member.ReadStale(func() { lines, n = r.h.after(n, room) })
 		var b strings.Builder
 		for _, l := range lines {
 			fmt.Fprintf(&b, "%d-%s\n", l.ID, l.Value)
@@ -145,7 +145,7 @@ func (r *reader) send(ctx context.Context, n uint64, room string) {
 		if _, err := r.conn.Write([]byte(b.String())); err != nil {
 			return
 		}
-		if changed == nil {
+		if n != before {
 			continue
 		}
 		select {
