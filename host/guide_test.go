@@ -105,7 +105,7 @@ func TestGuide(t *testing.T) {
 		return // linking and running the programs is slow
 	}
 	command(t, dir, "go", "build", "-o", "counter", ".")
-	command(t, dir, "go", "test", ".")
+	command(t, dir, "go", "test", "./seats")
 
 	addresses, err := procs.FreePorts(3)
 	if err != nil {
