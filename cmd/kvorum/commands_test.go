@@ -56,7 +56,7 @@ const cliIntro = `# Command-line reference
 This page is generated from the commands by "make docs". "kvorum COMMAND --help" prints the same
 text. For the flags of a member, see [Configuration](configuration.md).
 
-Spellings from earlier releases, and etcdctl's "move-leader", work but are not listed.
+etcdctl's "move-leader" also works, but is not listed.
 
 ## Empty values and confirmations
 

@@ -208,7 +208,6 @@ func TestUsageErrorSuggestions(t *testing.T) {
 		"member restore /b":          "did you mean kvorum restore --from URL --data-dir DIR?",
 		"member restore --at now":    "did you mean kvorum restore --from URL --data-dir DIR?",
 		"histroy a":                  "did you mean history?",
-		"keys histroy a":             "did you mean history? (see kvorum keys --help)",
 		"ls --prefix a":              `unknown command "ls", did you mean get?`,
 		"txn change.txn":             "did you mean kvorum txn --file change.txn?",
 		"changes -":                  "did you mean kvorum changes --to -?",

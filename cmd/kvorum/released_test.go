@@ -94,7 +94,7 @@ func TestReleasedSnapshot(t *testing.T) {
 			content := gunzip(t, filepath.Join(release, "snapshot.db.gz"))
 			must(t)(nil, os.WriteFile(file, content, 0o600))
 			mustRun(t, nil, "snapshot status "+file,
-				"import etcd-snapshot "+file+" --bump-revision 0 --data-dir "+dir)
+				"snapshot restore "+file+" --bump-revision 0 --data-dir "+dir)
 			state, _, _ := strings.Cut(readFile(t, filepath.Join(release, "state.txt")),
 				releasedMembers)
 			openReleased(t, dir, state)
@@ -195,7 +195,7 @@ func TestReleasedMigratedDirectory(t *testing.T) {
 func awaitRestorable(t *testing.T, revision int64, restore func(dir string, args ...string) bool) {
 	t.Helper()
 	deadline := time.After(time.Minute)
-	for !restore(filepath.Join(t.TempDir(), "data"), fmt.Sprint("--revision=", revision)) {
+	for !restore(filepath.Join(t.TempDir(), "data"), fmt.Sprint("--rev=", revision)) {
 		select {
 		case <-time.After(100 * time.Millisecond):
 		case <-deadline:

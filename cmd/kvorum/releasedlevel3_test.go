@@ -32,8 +32,8 @@ func TestWriteReleaseLogicalPair(t *testing.T) {
 		"cluster create restored --autopilot --root-password=pw --port "+restoredPort)
 	mustRun(t, []string{"--endpoints=127.0.0.1:" + restoredPort, "--user=root:pw"},
 		"put k first", "put k second")
-	awaitOutput(t, "", "cluster", "restore", "restored", "--revision=3", "--dry-run", root)
-	mustRun(t, []string{root}, "cluster restore restored --revision=2")
+	awaitOutput(t, "", "cluster", "restore", "restored", "--rev=3", "--dry-run", root)
+	mustRun(t, []string{root}, "cluster restore restored --rev=2")
 	mustRun(t, []string{root}, "cluster delete --keep 87600h "+deletedClusterID(t, root))
 
 	b.run(t, append(logicalPairFlags(saved), "--join=http://"+a.client,

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -43,9 +42,7 @@ func TestRootHelpFitsOnAScreen(t *testing.T) {
 	}
 }
 
-// TestAliasesMatchTheirCommands checks that each job has one visible command, and compares its help
-// and a usage error with those of its aliases. TestReleasedSurface checks that no alias is missing.
-func TestAliasesMatchTheirCommands(t *testing.T) {
+func TestEachJobHasOneCommand(t *testing.T) {
 	visible, aliases := splitCommands(cli.NewRootCommand())
 	byText := make(map[string]string)
 	for _, cmd := range visible {
@@ -55,25 +52,8 @@ func TestAliasesMatchTheirCommands(t *testing.T) {
 		byText[cmd.Short+cmd.Long] = cmd.CommandPath()
 	}
 	for _, cmd := range aliases {
-		// The former groups do nothing. move-leader has its own output; see testdata/maintenance.
-		if slices.Contains([]string{"keys", "tools", "import", "move-leader"},
-			strings.TrimSuffix(cmd.Use, " MEMBER")) {
-			continue
-		}
-		alias, name := cmd.CommandPath(), byText[cmd.Short+cmd.Long]
-		if name == "" {
-			t.Fatalf("%s has no visible name", alias)
-		}
-		for _, flag := range []string{"--help", "--hepl"} {
-			output := func(path string) string {
-				r := runLine(t, "", append(strings.Fields(path)[1:], flag)...)
-				text := strings.Replace(r.String(), "help for "+cmd.Name(),
-					"help for "+name[strings.LastIndex(name, " ")+1:], 1)
-				return strings.ReplaceAll(text, alias, name)
-			}
-			if got, want := output(alias), output(name); got != want {
-				t.Errorf("%s %s:\n%s\nbut %s prints:\n%s", alias, flag, got, name, want)
-			}
+		if cmd.Name() != "move-leader" { // etcdctl's name
+			t.Errorf("%s is hidden: list it in the help, or delete it", cmd.CommandPath())
 		}
 	}
 }
@@ -81,7 +61,7 @@ func TestAliasesMatchTheirCommands(t *testing.T) {
 // TestTextsUseNoAliases scans the product's strings, the console, the manual and the deployments.
 func TestTextsUseNoAliases(t *testing.T) {
 	_, aliases := splitCommands(cli.NewRootCommand())
-	names := []string{"--revision", "--from-revision"}
+	var names []string
 	for _, cmd := range aliases {
 		names = append(names, cmd.CommandPath())
 	}

@@ -1,7 +1,7 @@
 // Package cli is the command tree of kvorum. Run executes one command line.
 //
 // Each job has one visible name: a verb, or a noun and a verb. "cluster" manages only logical
-// clusters. Other names of earlier releases are hidden aliases. help.go lists the top level.
+// clusters. help.go lists the top level.
 //
 // Each group of commands is a package below this one, such as keycmd, with the flags, the logic and
 // the output of its commands. root.go registers their constructors, NewXCommand. Larger logic that

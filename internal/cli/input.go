@@ -12,7 +12,7 @@ import (
 )
 
 // This file has the rules for empty values and for "-" that all commands share. The tables name a
-// command without its parents, so that they also cover its aliases.
+// command without its parents.
 
 // emptyFlags lists the flags whose empty value has a meaning, as "command flag".
 var emptyFlags = []string{

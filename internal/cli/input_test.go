@@ -44,7 +44,7 @@ func TestEveryFlagRejectsAnEmptyValue(t *testing.T) {
 func TestOnlyListedCommandsAcceptAnEmptyArgument(t *testing.T) {
 	var accepted []string
 	walkCommands(NewRootCommand(), func(cmd *cobra.Command) {
-		if checkArguments(cmd, []string{""}) == nil && !cmd.Hidden && !cmd.Parent().Hidden {
+		if checkArguments(cmd, []string{""}) == nil && !cmd.Hidden {
 			accepted = append(accepted, strings.TrimPrefix(cmd.CommandPath(), "kvorum "))
 		}
 	})

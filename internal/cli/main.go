@@ -43,9 +43,6 @@ func RunUntilSignal(args []string, in io.Reader, out, errOut io.Writer) int {
 
 // RunsMember reports whether args name a command that runs a member in this process.
 func RunsMember(args []string) bool {
-	if len(args) > 1 && args[0] == cmdutil.ToolsName {
-		return args[1] == cmdutil.RaftexampleName
-	}
 	return len(args) > 0 && slices.Contains([]string{"serve", cmdutil.EtcdName,
 		cmdutil.RaftexampleName}, args[0])
 }

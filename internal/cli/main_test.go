@@ -10,7 +10,7 @@ import (
 
 func TestExitTimeouts(t *testing.T) {
 	for want, lines := range map[time.Duration][]string{
-		noExitTimeout:              {"serve --name a", "tools hammer", "lock --ttl 5s a -- get"},
+		noExitTimeout:              {"serve --name a", "hammer", "lock --ttl 5s a -- get"},
 		cleanupTimeout:             {"check disk", "snapshot save f"},
 		cmdutil.DefaultExitTimeout: {"get lock", "subtree import f", "watch k", "unknown"},
 	} {
@@ -24,8 +24,8 @@ func TestExitTimeouts(t *testing.T) {
 
 func TestRunsMember(t *testing.T) {
 	for line, want := range map[string]bool{
-		"serve": true, "etcd --name a": true, "raftexample": true, "tools raftexample --id 1": true,
-		"": false, "tools": false, "tools sim": false, "get serve": false,
+		"serve": true, "etcd --name a": true, "raftexample --id 1": true,
+		"": false, "sim": false, "get serve": false,
 	} {
 		if got := RunsMember(strings.Fields(line)); got != want {
 			t.Errorf("%q: got %t, want %t", line, got, want)

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -78,46 +77,27 @@ Exit status: 0 on success, 1 on failure, 2 on a usage error.`,
 		admincmd.NewAuthCommand(),
 		statuscmd.NewCheckCommand(),
 		newVersionCommand(),
+		keycmd.NewHistoryCommand(),
+		keycmd.NewChangesCommand(),
+		keycmd.NewSubtreeCommand(),
+		keycmd.NewQuotaCommand(),
+		statuscmd.NewTopCommand(),
+		admincmd.NewLeaderCommand(),
+		admincmd.NewMoveLeaderCommand(),
+		admincmd.NewWitnessCommand(),
+		admincmd.NewHashKVCommand(),
+		servecmd.NewRecoverCommand(),
+		servecmd.NewSetAsideCommand(),
+		servecmd.NewConflictCommand(),
+		backupcmd.NewRestoreCommand(),
+		migratecmd.NewForgetEtcdCommand(),
+		migratecmd.NewRollbackToEtcdCommand(),
+		toolcmd.NewInspectCommand(),
+		toolcmd.NewHammerCommand(),
+		toolcmd.NewSimCommand(),
+		leasecmd.NewElectorCommand(),
+		toolcmd.NewRaftadminCommand(),
+		servecmd.NewRaftexampleCommand(),
 	)
-	addAlsoUnder(root, "keys", keycmd.NewHistoryCommand, keycmd.NewChangesCommand,
-		keycmd.NewSubtreeCommand, keycmd.NewQuotaCommand)
-	addAlsoUnder(root, "cluster", statuscmd.NewTopCommand, admincmd.NewLeaderCommand,
-		admincmd.NewWitnessCommand, admincmd.NewHashKVCommand, servecmd.NewRecoverCommand,
-		servecmd.NewSetAsideCommand, servecmd.NewConflictCommand)
-	addAlsoUnder(root, "archive", backupcmd.NewRestoreCommand)
-	addAlsoUnder(root, "migrate", migratecmd.NewForgetEtcdCommand,
-		migratecmd.NewRollbackToEtcdCommand)
-	addAlsoUnder(root, cmdutil.ToolsName, toolcmd.NewInspectCommand, toolcmd.NewHammerCommand,
-		toolcmd.NewSimCommand, leasecmd.NewElectorCommand, toolcmd.NewRaftadminCommand,
-		servecmd.NewRaftexampleCommand)
-	addAlias(root, "import etcd-snapshot", backupcmd.NewSnapshotRestoreCommand())
-	addAlias(root, "migrate import etcd-snapshot", backupcmd.NewSnapshotRestoreCommand())
-	addAlias(root, "archive ls", backupcmd.NewArchiveListCommand())
-	addAlias(root, "move-leader", admincmd.NewMoveLeaderCommand())
 	return root
-}
-
-// addAlsoUnder adds commands to root, each with an alias in the group that earlier releases had.
-func addAlsoUnder(root *cobra.Command, group string, commands ...func() *cobra.Command) {
-	for _, newCommand := range commands {
-		cmd := newCommand()
-		root.AddCommand(cmd)
-		addAlias(root, group+" "+cmd.Name(), newCommand())
-	}
-}
-
-// addAlias adds cmd under a released name that the help no longer lists. Cobra's own aliases appear
-// in the help and cannot cross levels, so cmd is a separate instance.
-func addAlias(parent *cobra.Command, path string, cmd *cobra.Command) {
-	name, rest, inGroup := strings.Cut(path, " ")
-	if !inGroup {
-		cmd.Use, cmd.Hidden = name+strings.TrimPrefix(cmd.Use, cmd.Name()), !parent.Hidden
-		parent.AddCommand(cmd)
-		return
-	}
-	if Subcommand(parent, name) == nil {
-		const text = "Command names of earlier releases"
-		addAlias(parent, name, cmdutil.NewParentCommand(name, text, text+".", "  kvorum --help"))
-	}
-	addAlias(Subcommand(parent, name), rest, cmd)
 }

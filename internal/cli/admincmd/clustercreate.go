@@ -84,7 +84,6 @@ background, provided that its data has arrived. "kvorum cluster list" shows the 
 		"deleted, whose continuous backup to restore; the revision is increased")
 	f.StringVar(&c.at, "at", "", "with --from-archive, the point in time (default: the latest)")
 	f.Uint64Var(&c.revision, "rev", 0, "with --from-archive, the revision (0: the latest)")
-	cmdutil.AliasFlag(cmd, "revision", "rev")
 	backupcmd.AddReviveAccessFlag(cmd, &c.reviveAccess)
 	f.BoolVar(&c.dryRun, "dry-run", false, "print the plan of the restore, but change nothing")
 	return cmd

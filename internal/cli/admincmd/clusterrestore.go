@@ -46,7 +46,6 @@ To restore a copy next to the running cluster, use "kvorum cluster create COPY -
 	f := cmd.Flags()
 	f.StringVar(&c.at, "at", "", "point in time (default for a deleted cluster: the latest)")
 	f.Uint64Var(&c.revision, "rev", 0, "revision to restore, instead of --at")
-	cmdutil.AliasFlag(cmd, "revision", "rev")
 	f.StringSliceVar(&c.req.Machines, "machines", nil,
 		"names of the machines that host the cluster, if the placement must change")
 	f.Var(&c.password, "root-password", "enable authentication with this "+

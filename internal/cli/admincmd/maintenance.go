@@ -174,9 +174,11 @@ func NewMoveLeaderCommand() *cobra.Command {
 			}, nil
 		},
 	}
-	return c.Command("move-leader MEMBER",
+	cmd := c.Command("move-leader MEMBER",
 		"Transfer leadership to another member, as etcdctl move-leader does",
 		`Transfer leadership to a voting member, given by name or ID, and wait until that member is the
 leader. The endpoints do not need to include the current leader.`,
 		"  kvorum move-leader 8e9e05c52164694d", "MEMBER")
+	cmd.Hidden = true // the help lists "kvorum leader"
+	return cmd
 }

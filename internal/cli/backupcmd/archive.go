@@ -37,7 +37,7 @@ running.`,
 		`  kvorum serve --archive /mnt/backup/kvorum
   kvorum archive list /mnt/backup/kvorum
   kvorum restore --from /mnt/backup/kvorum --data-dir /var/lib/kvorum/data`,
-		NewArchiveListCommand(), newArchiveStatusCommand(), newArchiveVerifyCommand(),
+		newArchiveListCommand(), newArchiveStatusCommand(), newArchiveVerifyCommand(),
 		newArchivePruneCommand(), newArchiveAcceptCommand())
 }
 
@@ -82,8 +82,7 @@ type archiveSpan struct {
 	Writer       string    `json:"writer"`
 }
 
-// NewArchiveListCommand returns "kvorum archive list".
-func NewArchiveListCommand() *cobra.Command {
+func newArchiveListCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list URL",
 		Short: "List the time ranges that can be restored",

@@ -94,7 +94,6 @@ For a cluster of several members, run the command once per member, with the same
 	f := cmd.Flags()
 	f.StringVar(&c.from, "from", "", "archive to restore from: a directory or s3://BUCKET/PREFIX")
 	f.Uint64Var(&c.revision, "rev", 0, "revision to restore (0: the latest)")
-	cmdutil.AliasFlag(cmd, "revision", "rev")
 	f.StringVar(&c.at, "at", "",
 		"point in time to restore, such as 2026-12-20T14:03:07Z or 14:03:07")
 	f.BoolVar(&c.keep, "keep-revisions", false,

@@ -21,7 +21,7 @@ func NewSnapshotCommand() *cobra.Command {
 starting one member of the application with --restore-snapshot FILE.`,
 		`  kvorum snapshot save backup.db
   kvorum snapshot status backup.db`,
-		newSnapshotSaveCommand(), newSnapshotStatusCommand(), NewSnapshotRestoreCommand())
+		newSnapshotSaveCommand(), newSnapshotStatusCommand(), newSnapshotRestoreCommand())
 }
 
 type snapshotStatusCommand struct {

@@ -42,8 +42,7 @@ type importResult struct {
 	Plan *restore.Plan `json:"plan"`
 }
 
-// NewSnapshotRestoreCommand returns "kvorum snapshot restore".
-func NewSnapshotRestoreCommand() *cobra.Command {
+func newSnapshotRestoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "Restore a data directory from an etcd or Kvorum snapshot",

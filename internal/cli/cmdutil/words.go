@@ -86,7 +86,7 @@ func findElsewhere(cmd *cobra.Command, name string) string {
 	return strings.Join(found, " or ")
 }
 
-// visible returns the subcommands of cmd, without the aliases.
+// visible returns the subcommands of cmd that the help lists.
 func visible(cmd *cobra.Command) []*cobra.Command {
 	isHidden := func(c *cobra.Command) bool { return c.Hidden }
 	return slices.DeleteFunc(slices.Clone(cmd.Commands()), isHidden)

@@ -57,6 +57,5 @@ func NewChangesCommand() *cobra.Command {
 	}
 	at.Add(cmd)
 	flags.Add(cmd.Flags())
-	cmdutil.AliasFlag(cmd, "from-revision", "rev")
 	return cmd
 }

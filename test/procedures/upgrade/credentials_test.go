@@ -166,7 +166,7 @@ func restoreEarlierPoint(t *testing.T, v version) string {
 	// A shutdown waits only briefly for the archive. This write follows the lists in the Raft log.
 	s.client("put", "k", "3")
 	s.awaitArchived(archive, 4)
-	return s.restoreWithoutList("restore", "--from="+archive, "--revision=2")
+	return s.restoreWithoutList("restore", "--from="+archive, "--rev=2")
 }
 
 // awaitArchived waits until a revision can be restored from an archive.
