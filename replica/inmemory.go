@@ -20,9 +20,6 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// StateMachine is the former name of [MemoryState].
-type StateMachine = MemoryState
-
 // MemoryState is an in-memory state machine, for use with InMemory. Its methods are called by one
 // goroutine at a time.
 type MemoryState interface {

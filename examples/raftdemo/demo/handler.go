@@ -28,9 +28,6 @@ type Store interface {
 	Check(command.Command) error
 }
 
-// Answer is the former name of [Handler].
-func Answer(store Store, logReads bool) func(*Server, net.Conn) { return Handler(store, logReads) }
-
 // Handler returns the connection handler for kvstore and diskstorage. A get is a linearizable read,
 // or a replicated command if logReads is set.
 //
