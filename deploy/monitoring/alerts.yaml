@@ -6,87 +6,11 @@
 groups:
   - name: kvorum
     rules:
-      # Releases up to 0.3.0 export no findings. These rules derive some from their other metrics.
-      - record: kvorum:legacy_finding
-        labels: {code: no_leader, local: "true"}
-        expr: etcd_server_has_leader == 0
-      - record: kvorum:legacy_finding
-        labels: {code: quorum_lost, local: "true"}
-        expr: etcd_server_has_leader == 0 or kvorum_logical_is_leader == 0
-      - record: kvorum:legacy_finding
-        labels: {code: frequent_elections, local: "true"}
-        expr: increase(etcd_server_leader_changes_seen_total[15m]) >= 4
-      - record: kvorum:legacy_finding
-        labels: {code: peer_disconnected, local: "true"}
-        expr: etcd_network_active_peers == 0
-      - record: kvorum:legacy_finding
-        labels: {code: read_failed, local: "true"}
-        expr: >-
-          etcd_server_proposals_applied_total
-          < on (job) group_left () max by (job) (etcd_server_proposals_committed_total offset 2m)
-      - record: kvorum:legacy_finding
-        labels: {code: disk_slow, local: "true"}
-        expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m])) > 0.25
-      - record: kvorum:legacy_finding
-        labels: {code: quota_nearly_full, local: "true"}
-        expr: >-
-          etcd_mvcc_db_total_size_in_bytes / (etcd_server_quota_backend_bytes > 0) > 0.8
-          or kvorum_logical_db_size_bytes / (kvorum_logical_quota_bytes > 0) > 0.8
-      - record: kvorum:legacy_finding
-        labels: {code: memory_low, local: "true"}
-        expr: kvorum_memory_used_bytes / (kvorum_memory_write_limit_bytes > 0) > 0.8
-      - record: kvorum:legacy_finding
-        labels: {code: memory_exceeded, local: "true"}
-        expr: increase(kvorum_memory_rejected_writes_total[5m]) > 0
-      - record: kvorum:legacy_finding
-        labels: {code: unknown_alarm, local: "true"}
-        expr: etcd_debugging_server_alarms > 0
-      - record: kvorum:legacy_finding
-        labels: {code: backup_failing, local: "true"}
-        expr: >-
-          kvorum_archive_lag_seconds > 300
-          or (kvorum_archive_age_seconds unless on (job) kvorum_archive_age_seconds <= 300)
-      - record: kvorum:legacy_finding
-        labels: {code: backup_empty, local: "true"}
-        expr: kvorum_archive_restorable unless on (job) kvorum_archive_restorable == 1
-      - record: kvorum:legacy_finding
-        labels: {code: backup_untested, local: "true"}
-        expr: >-
-          kvorum_archive_tried_age_seconds
-          unless on (job) kvorum_archive_tried_age_seconds <= 2 * 86400
-      - record: kvorum:legacy_finding
-        labels: {code: witness_unusable, local: "true"}
-        expr: kvorum_witness_failing == 1
-      - record: kvorum:legacy_finding
-        labels: {code: single_copy, local: "true"}
-        expr: kvorum_witness_single_copy == 1
-      - record: kvorum:legacy_finding
-        labels: {code: history_conflict, local: "true"}
-        expr: kvorum_history_conflicts > 0
-      - record: kvorum:legacy_finding
-        labels: {code: audit_log_failing, local: "true"}
-        expr: kvorum_audit_log_failing == 1
-      - record: kvorum:legacy_finding
-        labels: {code: audit_log_gap, local: "true"}
-        expr: increase(kvorum_audit_log_dropped_total[1h]) > 0
-      - record: kvorum:legacy_finding
-        labels: {code: file_descriptors_low, local: "true"}
-        expr: os_fd_used / os_fd_limit > 0.8
-      - record: kvorum:legacy_finding
-        labels: {code: force_new_cluster, local: "true"}
-        expr: kvorum_force_new_cluster == 1
-      - record: kvorum:legacy_finding
-        labels: {code: copy_failing, local: "true"}
-        expr: kvorum_logical_member_up == 0 or kvorum_logical_problems > 0
-
-      # The findings of each member, of any release, but not of etcd. Two codes that come and go
-      # are held for five minutes.
+      # The findings of each member. Two codes that come and go are held for five minutes.
       - record: kvorum:reported_finding
         expr: >-
           kvorum_health_finding
           or max_over_time(kvorum_health_finding{code=~"disk_slow|memory_exceeded"}[5m])
-          or (kvorum:legacy_finding and on (job, instance) kvorum_build_info
-          unless on (job, instance) kvorum_healthy)
       # A partitioned member reports the loss of a quorum that the other members still have.
       - record: kvorum:finding
         expr: >-

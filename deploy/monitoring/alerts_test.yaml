@@ -16,83 +16,36 @@ tests:
       - expr: count by (job) (ALERTS{severity="critical",alertstate="firing"})
         eval_time: 30m
         exp_samples: [{labels: '{job="failing"}', value: 1}, {labels: '{job="gone"}', value: 1}]
-  - name: rules on etcd's metric names fire for Kvorum and not for etcd
+  - name: the rules fire for Kvorum and not for etcd
     interval: 1m
     input_series:
       - {series: 'up{job="etcd",instance="a"}', values: "0x30"}
       - {series: 'etcd_server_has_leader{job="etcd",instance="b"}', values: "0x30"}
       - {series: 'etcd_debugging_server_alarms{job="etcd",instance="b"}', values: "1x30"}
-      - {series: 'kvorum_build_info{job="kvorum",instance="c"}', values: "1x30"}
-      - {series: 'etcd_server_has_leader{job="kvorum",instance="c"}', values: "0x30"}
+      - {series: 'kvorum_health_finding{job="kvorum",instance="c",code="no_leader",local="true"}', values: "1x30"}
+      - {series: 'kvorum_health_finding{job="kvorum",instance="c",code="quorum_lost"}', values: "1x30"}
     promql_expr_test:
       - expr: count by (job, alertname) (ALERTS{alertstate="firing"})
         eval_time: 10m
         exp_samples:
           - {labels: '{job="kvorum",alertname="KvorumNoQuorumLeft"}', value: 1}
           - {labels: '{job="kvorum",alertname="KvorumMemberWithoutLeader"}', value: 1}
-  - name: memory alerts fire only for members that have a budget
-    interval: 1m
-    input_series:
-      - {series: 'kvorum_build_info{instance="full"}', values: "1x30"}
-      - {series: 'kvorum_build_info{instance="unlimited"}', values: "1x30"}
-      - {series: 'kvorum_memory_used_bytes{instance="full"}', values: "90x30"}
-      - {series: 'kvorum_memory_write_limit_bytes{instance="full"}', values: "100x30"}
-      - {series: 'kvorum_memory_rejected_writes_total{instance="full"}', values: "0+1x30"}
-      - {series: 'kvorum_memory_used_bytes{instance="unlimited"}', values: "90x30"}
-      - {series: 'kvorum_memory_write_limit_bytes{instance="unlimited"}', values: "0x30"}
-      - {series: 'kvorum_memory_rejected_writes_total{instance="unlimited"}', values: "0x30"}
-    promql_expr_test:
-      - expr: count by (instance, alertname) (ALERTS{alertstate="firing"})
-        eval_time: 20m
-        exp_samples:
-          - {labels: '{instance="full",alertname="KvorumMemoryBudgetShort"}', value: 1}
-          - {labels: '{instance="full",alertname="KvorumMemoryBudgetExceeded"}', value: 1}
-  - name: a failing audit log and dropped events are reported
-    interval: 1m
-    input_series:
-      - {series: 'kvorum_build_info{job="kvorum",instance="a"}', values: "1x30"}
-      - {series: 'kvorum_audit_log_failing{job="kvorum",instance="a"}', values: "0x4 1x10"}
-      - {series: 'kvorum_audit_log_dropped_total{job="kvorum",instance="a"}', values: "0x6 9x8"}
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertname=~"KvorumAudit.*",alertstate="firing"})
-        eval_time: 10m
-        exp_samples:
-          - {labels: '{alertname="KvorumAuditLogFailing"}', value: 1}
-          - {labels: '{alertname="KvorumAuditLogGap"}', value: 1}
   - name: a failing witness and writes on one disk are reported
     interval: 1m
     input_series:
-      - {series: 'kvorum_build_info{job="bad",instance="a"}', values: "1x30"}
-      - {series: 'kvorum_build_info{job="restart",instance="b"}', values: "1x30"}
-      - {series: 'kvorum_witness_failing{job="bad",instance="a"}', values: "1x15"}
-      - {series: 'kvorum_witness_single_copy{job="bad",instance="a"}', values: "1x15"}
-      - {series: 'kvorum_witness_failing{job="restart",instance="b"}', values: "0x15"}
-      - {series: 'kvorum_witness_single_copy{job="restart",instance="b"}', values: "0x9 1 0x4"}
+      - {series: 'kvorum_health_finding{job="bad",instance="a",code="witness_unusable",local="true"}', values: "1x15"}
+      - {series: 'kvorum_health_finding{job="bad",instance="a",code="single_copy",local="true"}', values: "1x15"}
+      - {series: 'kvorum_health_finding{job="restart",instance="b",code="single_copy",local="true"}', values: "_x10 1 stale"}
     promql_expr_test:
       - expr: count by (job, alertname) (ALERTS{alertstate="firing"})
         eval_time: 10m
         exp_samples:
           - {labels: '{job="bad",alertname="KvorumWitnessFailing"}', value: 1}
           - {labels: '{job="bad",alertname="KvorumWritesOnOneDisk"}', value: 1}
-  - name: a member that runs but has stopped applying is reported
-    interval: 1m
-    input_series:
-      - {series: 'kvorum_build_info{job="k",instance="a"}', values: "1x30"}
-      - {series: 'kvorum_build_info{job="k",instance="b"}', values: "1x30"}
-      - {series: 'etcd_server_proposals_committed_total{job="k",instance="a"}', values: "10+10x30"}
-      - {series: 'etcd_server_proposals_applied_total{job="k",instance="a"}', values: "5+10x30"}
-      - {series: 'etcd_server_proposals_applied_total{job="k",instance="b"}', values: "10x30"}
-    promql_expr_test:
-      - expr: count by (instance, alertname) (ALERTS{alertstate="firing"})
-        eval_time: 20m
-        exp_samples: [{labels: '{instance="b",alertname="KvorumMemberBehind"}', value: 1}]
   - name: a history conflict is reported at once
     interval: 1m
     input_series:
-      - {series: 'kvorum_build_info{job="k",instance="a"}', values: "1x30"}
-      - {series: 'kvorum_build_info{job="k",instance="b"}', values: "1x30"}
-      - {series: 'kvorum_history_conflicts{job="k",instance="a"}', values: "0 1"}
-      - {series: 'kvorum_history_conflicts{job="k",instance="b"}', values: "0 0"}
+      - {series: 'kvorum_health_finding{job="k",instance="a",code="history_conflict",local="true"}', values: "_ 1"}
     promql_expr_test:
       - expr: count by (instance, alertname) (ALERTS{alertstate="firing"})
         eval_time: 1m

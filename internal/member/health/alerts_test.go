@@ -50,43 +50,11 @@ func TestAlertsOnlySelectFindings(t *testing.T) {
 	}
 }
 
-// brokenMember has the metrics of a member of release 0.3.0 with every problem that has an alert.
-// Each line has a name, the first value, its increase per minute, and any labels.
-const brokenMember = `kvorum_build_info 1 0
-etcd_server_has_leader 0 0
-etcd_server_leader_changes_seen_total 0 1
-etcd_network_active_peers 0 0
-etcd_server_proposals_applied_total 1 0
-etcd_server_proposals_committed_total 2 1
-etcd_disk_wal_fsync_duration_seconds_bucket 0 1 le="1"
-etcd_disk_wal_fsync_duration_seconds_bucket 0 1 le="+Inf"
-etcd_mvcc_db_total_size_in_bytes 9 0
-etcd_server_quota_backend_bytes 10 0
-kvorum_memory_used_bytes 9 0
-kvorum_memory_write_limit_bytes 10 0
-kvorum_memory_rejected_writes_total 0 1
-etcd_debugging_server_alarms 1 0
-kvorum_archive_age_seconds 301 0
-kvorum_archive_restorable 0 0
-kvorum_archive_tried_age_seconds 200000 0
-kvorum_witness_failing 1 0
-kvorum_witness_single_copy 1 0
-kvorum_history_conflicts 1 0
-kvorum_audit_log_failing 1 0
-kvorum_audit_log_dropped_total 0 1
-os_fd_used 9 0
-os_fd_limit 10 0
-kvorum_force_new_cluster 1 0
-kvorum_logical_is_leader 0 0 logical_cluster="a"
-kvorum_logical_member_up 0 0 logical_cluster="a"
-kvorum_logical_db_size_bytes 9 0 logical_cluster="a"
-kvorum_logical_quota_bytes 10 0 logical_cluster="a"
-`
-
 // ruleTest builds a test file for promtool.
 type ruleTest struct{ series, checks string }
 
-// scrape adds 40 minutes of a member's metrics, which have the format of brokenMember.
+// scrape adds 40 minutes of a member's metrics. Each line has a name, the first value, its
+// increase per minute, and any labels.
 func (r *ruleTest) scrape(job, metrics string) {
 	for line := range strings.Lines(metrics) {
 		f := append(strings.Fields(line), "")
@@ -104,14 +72,13 @@ func (r *ruleTest) expect(firing bool, at, selector string) {
 }
 
 // TestAlertsFire checks that every code raises an alert until it clears, and that every alert fires
-// for some code. The alerts of release 0.3.0 also fire for its metrics, but only for its members.
+// for some code.
 func TestAlertsFire(t *testing.T) {
 	if _, err := exec.LookPath("promtool"); err != nil {
 		t.Skip("requires Prometheus' promtool")
 	}
 	var test ruleTest
-	test.scrape("old", brokenMember)
-	test.scrape("healthy", brokenMember+"kvorum_healthy 1 0")
+	test.scrape("healthy", "kvorum_healthy 1 0")
 	test.expect(false, "39m", `job="healthy"`)
 	for _, r := range table {
 		for _, s := range []Store{{}, {Name: "a"}} {
@@ -127,9 +94,6 @@ func TestAlertsFire(t *testing.T) {
 	test.expect(false, "47m", `job=~"new.*"`)
 	for name := range findingAlerts(t) {
 		test.expect(true, "39m", fmt.Sprintf(`job=~"new.*",alertname=%q`, name))
-		released := !strings.HasPrefix(name, "KvorumHealth") &&
-			name != "KvorumKubernetesResourceFillsUp"
-		test.expect(released, "39m", fmt.Sprintf(`job="old",alertname=%q`, name))
 	}
 	rules, _ := filepath.Abs(monitoringDir + "alerts.yaml")
 	path := filepath.Join(t.TempDir(), "test.yaml")
