@@ -84,24 +84,11 @@ func (d *drill) awaitViews(inStatus, inMembers bool, codes []health.Code) {
 	})
 }
 
-// findingsOfAnUpgrade fills the disk of an audit log, which release 0.3.0 reports without a code.
 func findingsOfAnUpgrade(d *drill) {
-	old, logs := d.Members[2], d.path("logs")
-	d.must(os.Mkdir(logs, 0o700))
-	harness.MountMemory(d.T, logs, "1m")
-	old.Program[0] = harness.Release(d.T, "0.3.0")
-	old.Flags = append(old.Flags, "--audit-log="+logs+"/audit.log", "--audit-log-on-failure=reject")
+	old := d.Members[2]
+	old.Program[0] = harness.Release(d.T, previousRelease)
 	d.root = d.newStore("root", "", "root")
 	d.start(d.Members...)
-	filler := harness.FillDisk(d.T, logs, 0)
-	d.await(old.Name+" rejects writes", func(ctx context.Context) error {
-		_, err := old.Etcd().Put(ctx, strings.Repeat("k", 1<<10), "")
-		if !strings.Contains(fmt.Sprint(err), "too many requests") {
-			return fmt.Errorf("a write returned %v", err)
-		}
-		return nil
-	})
-	d.shows(func() { d.must(os.Remove(filler)) }, health.OtherError)
 	d.shows(func() { d.upgrade(old, d.binary, "serve") }, health.MixedVersions)
 }
 

@@ -34,23 +34,7 @@ func TestBehavior(t *testing.T) {
 		})
 }
 
-// TestBehaviorOfRelease040 shows that the comparison finds real differences.
-func TestBehaviorOfRelease040(t *testing.T) {
-	if testing.Short() {
-		t.Skip("compares two earlier releases, so the current source cannot change the result")
-	}
-	t.Parallel()
-	compare(t, "0.4.0", harness.Release(t, "0.3.0"), harness.Release(t, "0.4.0"), []change{
-		{`^root recovered: status$`, `^exit 0$`, "`kvorum status` fails while a logical cluster"},
-		{
-			`tenant /metrics$`, `^(process|go|os_fd|kvorum_(memory|pool|streams))_`,
-			"no longer serves the process's metrics",
-		},
-	})
-}
-
-// TestEarlierResults checks the flags that restore the behavior of 0.3.0.
-func TestEarlierResults(t *testing.T) {
+func TestSharedProcessMetricsAndRootOnlyStatus(t *testing.T) {
 	t.Parallel()
 	s := startSubject(t, harness.Program(t, "kvorum"), "--share-process-metrics")
 	s.await("tenant /metrics", "process_resident_memory_bytes")

@@ -19,19 +19,10 @@ import (
 
 var testHost = flag.Bool("host", false, "also test package host, which compiles it in each release")
 
-// hostReleases maps the releases that have package host to their commits.
-var hostReleases = map[string]string{
-	"8451e20": "8451e20", "0.2.0": "93d1fead", "0.3.0": "71e35774", "0.4.0": "385305d8",
-	"0.5.0": "123af37b", "0.6.0": "fda71df2", "0.7.0": "2755810c",
-}
+const counterDir = "test/procedures/upgrade/testdata/counter"
 
-const (
-	counterDir  = "test/procedures/upgrade/testdata/counter"
-	programsDir = "internal/testutil/releasedprograms"
-)
-
-// TestHost runs the released programs with the releases that they were written for. It then
-// upgrades a group from each release, and checks that the group's history is protected afterward.
+// TestHost upgrades a group from each supported release, and checks that the group's history is
+// protected afterward.
 func TestHost(t *testing.T) {
 	if !*testHost {
 		t.Skip("only with -host; see make test-upgrade-host")
@@ -39,15 +30,11 @@ func TestHost(t *testing.T) {
 	repo := harness.Builder(t).Repo
 	now := filepath.Join(t.TempDir(), "counter")
 	harness.RunIn(t, filepath.Join(repo, counterDir), "go", "build", "-o", now, ".")
-	for name, commit := range hostReleases {
+	for name := range releasedLevels {
 		t.Run(name, func(t *testing.T) {
 			source := harness.ReleaseSource(t, name)
 			old := filepath.Join(source, "counter", "counter")
-			for from, to := range map[string]string{counterDir: "counter", programsDir: "programs"} {
-				must(t, os.CopyFS(filepath.Join(source, to), os.DirFS(filepath.Join(repo, from))))
-			}
-			t.Log(harness.RunIn(t, filepath.Join(source, "programs"), "go", "test", "-v",
-				"-vet=off", "helpers_test.go", "release"+commit+"_test.go"))
+			must(t, os.CopyFS(filepath.Dir(old), os.DirFS(filepath.Join(repo, counterDir))))
 			harness.RunIn(t, filepath.Dir(old), "go", "build", "-o", old, ".")
 
 			c := harness.NewCluster(t, harness.Config{

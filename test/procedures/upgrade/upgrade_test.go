@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -20,30 +19,33 @@ const acksBetween = 50
 
 const levelMetric = "kvorum_feature_level"
 
-// releasedLevels has the highest feature level of each release. It is 0 for those without levels.
-var releasedLevels = map[string]float64{
-	"e8515da": 0, "8451e20": 0, "0.2.0": 1, "0.3.0": 2, "0.4.0": 3, "0.5.0": 4, "0.6.0": 4,
-	"0.7.0": 5,
-}
+// releasedLevels has the releases that support a rolling upgrade, with their highest feature level.
+var releasedLevels = map[string]float64{"0.6.0": 4, lastRelease: 5}
 
 var must = harness.Must
 
-// TestUpgrade upgrades from each release to the current source. It upgrades all members with
-// --hold-upgrade, rolls them back, and then upgrades them without that flag.
+// TestUpgrade upgrades from each supported release to the current source. It upgrades all members
+// with --hold-upgrade, rolls them back, and then upgrades them without that flag.
 func TestUpgrade(t *testing.T) {
-	releases, err := os.ReadDir(filepath.Join(harness.Builder(t).Repo, "testdata", "releases"))
-	if err != nil || len(releases) == 0 {
-		t.Fatalf("no releases: %v", err)
-	}
-	for _, release := range releases {
-		t.Run(release.Name(), func(t *testing.T) {
-			level, known := releasedLevels[release.Name()]
-			if !known {
-				t.Fatal("unknown release: add it to releasedLevels and hostReleases")
-			}
-			upgrade(t, releasedProgram(t, release.Name()), harness.Program(t, "kvorum"), level)
+	for release, level := range releasedLevels {
+		t.Run(release, func(t *testing.T) {
+			upgrade(t, releasedProgram(t, release), harness.Program(t, "kvorum"), level)
 		})
 	}
+}
+
+// TestUnsupportedUpgrade upgrades one member from the last release that is too old. The others must
+// keep serving, and the member must be able to roll back.
+func TestUnsupportedUpgrade(t *testing.T) {
+	old := releasedProgram(t, "0.5.0")
+	c := harness.StartCluster(t, harness.Config{Size: 3, Program: []string{old, "serve"}})
+	m := c.Members[0]
+	c.Stop(m)
+	m.Program[0] = harness.Program(t, "kvorum")
+	must(t, m.Start())
+	m.AwaitLog("upgrade all members to 0.6.0 first")
+	c.AwaitServing(c.Members[1:]...)
+	replace(m, old)
 }
 
 // releasedProgram returns the binary of a release. With -short, it skips the test unless that is
@@ -64,9 +66,7 @@ func upgrade(t *testing.T, old, now string, oldLevel float64) {
 	})
 	first, w, load := c.Members[0], startWatcher(c), startWriters(c)
 	awaitWrites := func() { must(t, load.AwaitEach(c.Ctx, c.Poll.Timeout, acksBetween)) }
-	if oldLevel > 0 {
-		c.AwaitMetric(levelMetric, oldLevel)
-	}
+	c.AwaitMetric(levelMetric, oldLevel)
 	hold := []string{"--hold-upgrade"}
 	for _, step := range []struct {
 		member  int
@@ -79,9 +79,7 @@ func upgrade(t *testing.T, old, now string, oldLevel float64) {
 	} {
 		awaitWrites()
 		level, err := first.Metric(c.Ctx, levelMetric)
-		if oldLevel > 0 || !errors.Is(err, harness.ErrNoMetric) {
-			must(t, err)
-		}
+		must(t, err)
 		if level > oldLevel {
 			t.Fatalf("the feature level rose to %v before the last step", level)
 		}
@@ -117,7 +115,6 @@ func replace(m *harness.Member, program string, flags ...string) {
 }
 
 // expectRejected checks that a binary older than the feature level refuses the data directory.
-// The exit status differs between releases.
 func expectRejected(m *harness.Member, program string) {
 	m.Cluster.Stop(m)
 	m.Program[0] = program
