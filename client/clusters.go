@@ -5,13 +5,9 @@ import (
 	"fmt"
 	"io"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
-	"github.com/kvorum/kvorum/client/memberspb"
 )
 
 // The methods in this file manage logical clusters, and require a client of the root cluster. etcd
@@ -31,7 +27,7 @@ func (c *Client) ClusterCreate(
 }
 
 // ClusterCreateWithPlan is like ClusterCreate. If the cluster starts from a backup, plan receives
-// a description of the restore as JSON, before the cluster is created. Release 0.3.0 sends none.
+// a description of the restore as JSON, before the cluster is created.
 func (c *Client) ClusterCreateWithPlan(
 	ctx context.Context, req *clusterspb.ClusterCreateRequest, snapshot io.ReaderAt,
 	progress func(step string), plan func([]byte),
@@ -43,12 +39,6 @@ func (c *Client) ClusterCreateWithPlan(
 		func(ctx context.Context, conn *grpc.ClientConn) (*clusterspb.LogicalCluster, error) {
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
-			if req.RootPassword != "" || req.Settings.GetAutopilot() || req.DryRun != nil ||
-				req.Restore.GetInPlace() {
-				if err := checkSettingsSupport(ctx, conn); err != nil {
-					return nil, err
-				}
-			}
 			stream, err := clusterspb.NewClustersClient(conn).Create(ctx)
 			if err != nil {
 				return nil, err
@@ -99,29 +89,7 @@ func (c *Client) ClusterList(
 func (c *Client) ClusterUpdate(
 	ctx context.Context, req *clusterspb.ClusterUpdateRequest,
 ) (*clusterspb.LogicalCluster, error) {
-	return invoke(ctx, c, write,
-		func(ctx context.Context, conn *grpc.ClientConn) (*clusterspb.LogicalCluster, error) {
-			if req.Autopilot != nil || req.ServerNames != nil || req.ClientNames != nil ||
-				req.ReleaseNames || req.Replicas != 0 {
-				if err := checkSettingsSupport(ctx, conn); err != nil {
-					return nil, err
-				}
-			}
-			return clusterspb.NewClustersClient(conn).Update(ctx, req)
-		})
-}
-
-// checkSettingsSupport rejects a member that would silently ignore the settings of feature level 3.
-func checkSettingsSupport(ctx context.Context, conn *grpc.ClientConn) error {
-	resp, err := pb.NewMaintenanceClient(conn).Status(ctx, new(pb.StatusRequest))
-	if err != nil {
-		return err
-	}
-	if features, _ := memberspb.FeaturesOf(resp); features.Supported < 3 {
-		return status.Error(codes.FailedPrecondition, "the member does not support this setting "+
-			"of logical clusters: upgrade all members to Kvorum 0.4.0 or later")
-	}
-	return nil
+	return invokeClusters(ctx, c, write, clusterspb.ClustersClient.Update, req)
 }
 
 // ClusterDelete stops a logical cluster. Its data is kept for the time in the request.

@@ -2,7 +2,6 @@ package devcluster
 
 import (
 	"context"
-	"encoding/json"
 	"io"
 	"net"
 	"os"
@@ -162,46 +161,6 @@ func TestControlRejectsMalformedRequests(t *testing.T) {
 	}
 	if _, err := Send(dir, Request{Action: "status"}); err != nil {
 		t.Fatalf("after malformed requests: %v", err)
-	}
-}
-
-// Release 0.6 rejects a partition and a role without a remedy, and reports success for "heal".
-func TestSendToAnEarlierRelease(t *testing.T) {
-	dir := t.TempDir()
-	earlier, err := listenControl(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer earlier.close()
-	for _, c := range []struct {
-		req        Request
-		response   string
-		needsNewer bool
-	}{
-		{
-			Request{Action: "partition", Nodes: []string{"node1"}},
-			`{"error":"partition node1: unknown action \"partition\"","misuse":true}`, true,
-		},
-		{Request{Action: "heal"}, `{}`, true},
-		{Request{Action: "kill", Nodes: []string{"leader"}}, `{"error":"unknown node"}`, true},
-		{Request{Action: "kill", Nodes: []string{"node1"}}, `{}`, false},
-	} {
-		earlier.wait.Go(func() {
-			conn, err := earlier.listener.Accept()
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			defer conn.Close()
-			_ = json.NewDecoder(conn).Decode(new(Request))
-			_, _ = io.WriteString(conn, c.response)
-		})
-		_, err := Send(dir, c.req)
-		hasRemedy := err != nil && strings.Contains(err.Error(), "earlier release") &&
-			strings.Contains(err.Error(), `run "kvorum up" again`)
-		if hasRemedy != c.needsNewer || (err != nil) != c.needsNewer {
-			t.Errorf("%+v: got %v", c.req, err)
-		}
 	}
 }
 

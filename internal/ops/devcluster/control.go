@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -62,13 +61,8 @@ type Response struct {
 	// UsageError is true if Error is a usage error.
 	UsageError bool        `json:"misuse,omitempty"`
 	Nodes      []NodeState `json:"nodes"`
-	// HasAgents is false in the response of a release before 0.7, which has no partitions or roles.
+	// HasAgents is always true. Without it, release 0.7.0 rejects the response to a partition.
 	HasAgents bool `json:"has_agents,omitempty"`
-}
-
-// needsAgents reports whether the request uses partitions or roles.
-func (r Request) needsAgents() bool {
-	return r.Action == "partition" || r.Action == "heal" || slices.ContainsFunc(r.Nodes, isRole)
 }
 
 // control is the socket on which kvorum up accepts requests to stop and start nodes. Any user with
@@ -319,11 +313,6 @@ func roundTrip(conn net.Conn, to string, req Request) (resp Response, err error)
 		return resp, fmt.Errorf("%s did not respond: %w", to, err)
 	}
 	switch {
-	case req.needsAgents() && !resp.HasAgents:
-		// That release has changed nothing, but may have reported success.
-		return resp, fmt.Errorf("%s is from an earlier release, which supports neither partitions "+
-			"nor the names leader and follower: stop it with Ctrl-C, and run \"kvorum up\" again; "+
-			"the cluster's data is preserved", to)
 	case resp.UsageError:
 		return resp, usage.Errorf("%s", resp.Error)
 	case resp.Error != "":
