@@ -19,7 +19,8 @@ import (
 
 // Not every store lists as Amazon's general purpose buckets do. Storj and Amazon's directory
 // buckets list a directory, which is a prefix that ends with a slash, in an order of their own, and
-// can reject any other prefix, or a start key.
+// can reject any other prefix. A start key is never sent with a directory: Storj would apply it to
+// its own order, and omit later names.
 
 // minSortedObjects is how many objects in ascending order show that a store sorts its listings.
 const minSortedObjects = 100
@@ -30,14 +31,14 @@ func (b *bucket) List(
 ) error {
 	dir := prefix[:strings.LastIndexByte(prefix, '/')+1]
 	l := listing{prefix: prefix, after: after, visit: visit}
-	if (prefix != dir || after != "") && !b.listsOnlyDirectories.Load() {
+	if prefix != dir && !b.listsOnlyDirectories.Load() {
 		in := &s3.ListObjectsV2Input{Bucket: &b.name, Prefix: b.key(prefix)}
 		if after != "" {
 			in.StartAfter = b.key(after)
 		}
 		first, err := b.readPage(ctx, in)
 		if err == nil {
-			l.streams = prefix != dir
+			l.streams = true
 			return b.listFrom(ctx, in, first, &l)
 		}
 		if !isUnsupportedListing(err) {

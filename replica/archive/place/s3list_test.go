@@ -35,6 +35,16 @@ func TestListingIsSortedOnEveryStore(t *testing.T) {
 		"unordered":          nil,
 		"Storj":              rejectsNarrow(http.StatusNotImplemented, "NotImplemented"),
 		"a directory bucket": rejectsNarrow(http.StatusBadRequest, "InvalidRequest"),
+		// Storj applies start-after to the order of the encrypted keys.
+		"start-after in its own order": func(_ http.ResponseWriter, r *http.Request) bool {
+			q := r.URL.Query()
+			if strings.HasSuffix(q.Get("prefix"), "/") && q.Has("start-after") {
+				q.Set("continuation-token", q.Get("start-after"))
+				q.Del("start-after")
+				r.URL.RawQuery = q.Encode()
+			}
+			return false
+		},
 		"ignores start-after": func(_ http.ResponseWriter, r *http.Request) bool {
 			r.URL.RawQuery = strings.Replace(r.URL.RawQuery, "start-after", "ignored", 1)
 			return false
