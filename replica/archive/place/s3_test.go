@@ -70,6 +70,23 @@ func TestChecksumSHA256(t *testing.T) {
 	must(t, mustOpen(t, place+"&checksum=sha256").Put(t.Context(), "x", []byte("x")))
 }
 
+func TestDirectoryBucketGetsNoContentMD5(t *testing.T) {
+	fake, _ := newBucket(t)
+	fake.handle(func(w http.ResponseWriter, r *http.Request) bool {
+		switch {
+		case r.URL.Query().Has("session"):
+			fmt.Fprint(w, "<CreateSessionResult><Credentials><AccessKeyId>k</AccessKeyId>"+
+				"<SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken>"+
+				"<Expiration>2999-01-01T00:00:00Z</Expiration></Credentials></CreateSessionResult>")
+		case r.Header.Get("Content-MD5") != "", r.Header.Get("X-Amz-Checksum-Sha256") == "":
+			fail(w, http.StatusNotImplemented, "NotImplemented")
+		}
+		return true
+	})
+	s := mustOpen(t, "s3://backups--usw2-az1--x-s3/a?endpoint="+fake.url)
+	must(t, s.Create(t.Context(), "x", []byte("x")))
+}
+
 func TestRetries(t *testing.T) {
 	fake, place := newBucket(t)
 	s, ctx := mustOpen(t, place), t.Context()

@@ -36,6 +36,7 @@ var (
 
 func parseBucketURL(u *url.URL) (bucketURL, error) {
 	b := bucketURL{name: u.Host, prefix: strings.Trim(u.Path, "/")}
+	b.sha256 = strings.HasSuffix(b.name, "--x-s3") // Amazon's directory buckets reject Content-MD5
 	if b.prefix != "" {
 		b.prefix += "/"
 	}
