@@ -177,6 +177,29 @@ func TestOnlyTheSignerCounts(t *testing.T) {
 	}
 }
 
+func TestForgeryCannotDisplaceTheListOfAKnownIntermediate(t *testing.T) {
+	root := issue(t, nil, "root", 9, caUsage)
+	ca := issue(t, root, "ca", 1, caUsage)
+	x, forger := issue(t, ca, "x", 1, 0), *ca
+	forger.key = x.key
+	genuine := ca.list(revoked(x.SerialNumber, 5))
+	forged := forger.list(revoked(x.SerialNumber, 5), revoked(big.NewInt(2), 5))
+	for i, order := range [][][]byte{{genuine, forged}, {forged, genuine}} {
+		s, _ := sharedFrom(t, []*holder{root}, root.list(), ca.pem())
+		for _, list := range order {
+			s.AdoptUnverified([][]byte{blocksOf(list, "")[0].Bytes})
+		}
+		if !s.Revokes(x.remote().Presented) {
+			t.Errorf("order %d: the revocation was lost", i)
+		}
+		// A periodic reissue replaces the earlier list, and nothing else.
+		s.AdoptUnverified([][]byte{blocksOf(ca.list(revoked(x.SerialNumber, 6)), "")[0].Bytes})
+		if _, unverified, _ := s.Lists(); len(unverified) != 2 {
+			t.Errorf("order %d: %d lists are held, want 2", i, len(unverified))
+		}
+	}
+}
+
 func TestFileWithOnlyTheListOfAnIntermediate(t *testing.T) {
 	root := issue(t, nil, "root", 9, caUsage)
 	ca := issue(t, root, "ca", 1, caUsage)

@@ -13,6 +13,9 @@ type heldList struct {
 	// signer is the trusted CA that has signed the list. If it is nil, an intermediate CA may have,
 	// which only the chain of a remote certificate can show.
 	signer *x509.Certificate
+	// intermediate is the CA below a trusted one that has signed the list, if this member's files
+	// have its certificate.
+	intermediate *x509.Certificate
 	// isLocal is set for a list in this member's file. The operator has chosen it, so its
 	// revocations apply even if it fails checkValid.
 	isLocal bool
@@ -23,8 +26,11 @@ type listSet []heldList
 
 // sameCA reports whether two lists have one signer or, if they are unverified, claim to.
 func (l heldList) sameCA(other heldList) bool {
-	if l.signer != nil || other.signer != nil {
+	switch {
+	case l.signer != nil || other.signer != nil:
 		return l.signer.Equal(other.signer)
+	case l.intermediate != nil || other.intermediate != nil:
+		return l.intermediate.Equal(other.intermediate)
 	}
 	return l.issuer == other.issuer && l.keyID == other.keyID
 }

@@ -41,6 +41,8 @@ type SharedLists struct {
 	mu sync.Mutex
 	// loaded identifies the content of the files that the following fields reflect.
 	loaded listFiles
+	// intermediates has the CAs below the trusted ones, from the shared file and the own chain.
+	intermediates []*x509.Certificate
 	// merged has the lists that members exchange. Invariant: none is redundant; see listSet.with.
 	merged listSet
 	// local has the lists of the shared file, some of which may be unfit for merged.
@@ -147,10 +149,6 @@ func (s *SharedLists) loadLocked(files listFiles, ownChain []*x509.Certificate) 
 	if s.shared == nil {
 		return
 	}
-	for _, l := range earlier {
-		// The list of a CA that has been removed is not that of an intermediate CA.
-		s.addLocked(l.list, l.signer == nil)
-	}
 	if files.shared == nil { // its earlier lists stay in effect
 		files.shared = &listFile{}
 		for _, l := range s.local {
@@ -164,10 +162,16 @@ func (s *SharedLists) loadLocked(files listFiles, ownChain []*x509.Certificate) 
 			known = append(known, verifiedAgainst(c, others, *files.cas)...)
 		}
 	}
+	s.intermediates = known[len(*files.cas):]
+	for _, l := range earlier {
+		// The list of a CA that has been removed is not that of an intermediate CA.
+		s.addLocked(l.list, l.signer == nil)
+	}
 	s.local, s.flaws, s.sharedIsSigned = nil, nil, false
 	for _, l := range files.shared.lists {
 		s.addLocked(l, true)
-		s.local = append(s.local, heldList{l, l.signerAmong(*files.cas), true})
+		s.local = append(s.local,
+			heldList{list: l, signer: l.signerAmong(*files.cas), isLocal: true})
 		s.sharedIsSigned = s.sharedIsSigned || l.signerAmong(known) != nil
 		s.reviewLocked(l, s.shared.paths[0], known)
 	}
@@ -188,27 +192,32 @@ func (s *SharedLists) reviewLocked(l *list, path string, known []*x509.Certifica
 	}
 }
 
-// addLocked adds a list to s.merged if a trusted CA has signed it or, with orUnverified, if an
-// intermediate CA may have.
+// addLocked adds a list to s.merged if a trusted CA or one of s.intermediates has signed it or,
+// with orUnverified, if another intermediate CA may have.
 func (s *SharedLists) addLocked(l *list, orUnverified bool) {
 	held := heldList{list: l, signer: l.signerAmong(*s.loaded.cas)}
+	if held.signer == nil {
+		held.intermediate = l.signerAmong(s.intermediates)
+	}
 	allowsIntermediates := func(ca *x509.Certificate) bool { return !ca.MaxPathLenZero }
 	switch {
 	case held.signer != nil && l.checkValid(held.signer) != nil:
 	case held.signer != nil,
+		held.intermediate != nil && l.unsupported == "", // forged lists cannot use up its space
 		orUnverified && l.unsupported == "" &&
 			slices.ContainsFunc(*s.loaded.cas, allowsIntermediates):
 		s.merged = s.merged.with(held)
 	}
 }
 
-// Adopt adds lists in DER from any source. It ignores those that no trusted CA has signed, which
+// Adopt adds lists in DER from any source. It ignores those that no known CA has signed, which
 // another member may hold during a CA rotation.
 func (s *SharedLists) Adopt(lists [][]byte) { s.adopt(lists, false) }
 
 // AdoptUnverified is like Adopt, but also keeps the lists that an intermediate CA may have signed.
 // Each is verified against the chain of a certificate that it names. A forged one therefore has no
-// effect itself, but it can displace a real one, so the source must be trustworthy.
+// effect itself. Unless this member has the CA's certificate, it can displace a real one, so the
+// source must be trustworthy.
 func (s *SharedLists) AdoptUnverified(lists [][]byte) { s.adopt(lists, true) }
 
 func (s *SharedLists) adopt(lists [][]byte, orUnverified bool) {
