@@ -171,3 +171,19 @@ func TestEvictedRevisionAllocatesNoEvents(t *testing.T) {
 		t.Errorf("%v allocations", allocations)
 	}
 }
+
+func TestWatcherDoesNotListAWholeLargeRevision(t *testing.T) {
+	w := newWorld(Options{RingBytes: 1 << 10})
+	s := w.hub.NewStream()
+	defer s.Close()
+	s.Create(Spec{Key: []byte("a"), End: []byte("b")})
+	drain(s)
+	changes := make([]string, 2*minListed+1)
+	for i := range changes {
+		changes[i] = fmt.Sprint("a", i, "=x")
+	}
+	w.write(changes...)
+	if got := s.Next().EventCount(); got != len(changes) || w.source.mostListed > minListed {
+		t.Errorf("got %d of %d events, in lists of %d", got, len(changes), w.source.mostListed)
+	}
+}

@@ -35,11 +35,15 @@ func (c collector) collectDelivery(d delivery) {
 		c.addEvents(c.recent.from(d.revision)[d.first : d.last+1])
 		return
 	}
+	// The list is made in parts, because every watcher holds it while it waits for its slot.
 	var changes []mvcc.Revision
-	for sub := d.first; sub <= d.last; sub++ {
+	for sub := d.first; sub <= d.last && c.Reason == nil; sub++ {
 		changes = append(changes, mvcc.Revision{Main: d.revision, Sub: sub})
+		if len(changes) == minListed || sub == d.last {
+			c.addChanges(changes, true)
+			changes = changes[:0]
+		}
 	}
-	c.addChanges(changes, true)
 }
 
 // collectFrom adds the events from a revision onward. It lowers Revision if some remain.

@@ -19,6 +19,8 @@ type fakeSource struct {
 	loaded    int    // number of events that Events has returned
 	onRead    func() // if set, Events calls it
 	fail      error
+	// mostListed is the most changes that a call of Events has requested.
+	mostListed int
 }
 
 func newFakeSource() *fakeSource { return &fakeSource{revision: 1} }
@@ -49,6 +51,7 @@ func (s *fakeSource) Events(changes []mvcc.Revision, maxBytes int) ([]mvcc.Event
 	if s.onRead != nil {
 		s.onRead()
 	}
+	s.mostListed = max(s.mostListed, len(changes))
 	var events []mvcc.Event
 	for ; len(changes) > 0 && maxBytes > 0; changes = changes[1:] {
 		if changes[0].Main < s.compacted {
