@@ -180,6 +180,10 @@ var table = []struct {
 		status.Error(codes.ResourceExhausted, admission.ErrDeleteTooLarge.Error()),
 	},
 	{
+		admission.ErrLeaseTooLarge,
+		status.Error(codes.ResourceExhausted, admission.ErrLeaseTooLarge.Error()),
+	},
+	{
 		admission.ErrTooManyLeases,
 		status.Error(codes.ResourceExhausted, admission.ErrTooManyLeases.Error()),
 	},

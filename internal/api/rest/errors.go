@@ -99,6 +99,10 @@ var table = []struct {
 		apiError{http.StatusInsufficientStorage, "no_memory", admission.ErrDeleteTooLarge.Error()},
 	},
 	{
+		admission.ErrLeaseTooLarge,
+		apiError{http.StatusInsufficientStorage, "no_memory", admission.ErrLeaseTooLarge.Error()},
+	},
+	{
 		budget.ErrTooLarge,
 		apiError{http.StatusRequestEntityTooLarge, "too_large", budget.ErrTooLarge.Error()},
 	},

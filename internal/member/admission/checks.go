@@ -53,6 +53,7 @@ var checks = []check{
 	},
 	{admit: (*Cluster).admitHistory, wait: (*Cluster).checkHistory},
 	{admit: (*Cluster).admitGrowth, wait: (*Cluster).awaitGrowth, shortage: "memory is short"},
+	{admit: (*Cluster).admitLeasedPut, wait: (*Cluster).checkLeasedPut},
 	{
 		admit: (*Cluster).admitResource, wait: (*Cluster).awaitProposal,
 		releaseLocked: (*Cluster).releaseResourceLocked, shortage: resourceBusy,

@@ -8,9 +8,11 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/member/traffic"
@@ -33,9 +35,19 @@ func (s *fakeStore) SampleHistory(int) ([]string, int64, error) {
 	return slices.Clone(s.history), 1, nil
 }
 
-func (*fakeStore) Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error) {
-	return &pb.RangeResponse{Count: 1e6}, nil
+// Range finds that the key "attached" has the lease manyKeys.
+func (*fakeStore) Range(_ context.Context, req *pb.RangeRequest) (*pb.RangeResponse, error) {
+	resp := &pb.RangeResponse{Count: 1e6}
+	if string(req.Key) == "attached" {
+		resp.Kvs = []*mvccpb.KeyValue{{Lease: manyKeys}}
+	}
+	return resp, nil
 }
+
+const manyKeys = 1e6
+
+// LeaseKeyCount gives each lease as many keys as its ID.
+func (*fakeStore) LeaseKeyCount(id lease.ID) int { return int(id) }
 
 // cluster returns a cluster with a memory budget, and a storage quota of 1,000 bytes.
 func (s *fakeStore) cluster() *Cluster {
@@ -111,6 +123,38 @@ func TestExhaustedMemoryAdmitsOnlyWritesThatFreeMemory(t *testing.T) {
 	c.resize(sizing.LimitsFor(0, mib))
 	if runChecks(t, c, deleteTo("z")) != nil {
 		t.Error("a large delete was rejected without a budget")
+	}
+}
+
+func TestLeaseGrowsOnlyWhileItsRevocationFitsIntoMemory(t *testing.T) {
+	c := new(fakeStore).cluster()
+	attach := func(key string, id int64) Request {
+		return Request{Message: &pb.PutRequest{Key: []byte(key), Lease: id}}
+	}
+	inTxn := putInTxn("new", nil)
+	inTxn.Message.(*pb.TxnRequest).Success[0].GetRequestPut().Lease = manyKeys
+	for name, test := range map[string]struct {
+		request Request
+		want    error
+	}{
+		"no lease":          {attach("new", 0), nil},
+		"a lease that fits": {attach("new", 100_000), nil},
+		"a new key":         {attach("new", manyKeys), ErrLeaseTooLarge},
+		"in a transaction":  {inTxn, ErrLeaseTooLarge},
+		"an update":         {attach("attached", manyKeys), nil},
+		"a move":            {attach("attached", manyKeys+1), ErrLeaseTooLarge},
+	} {
+		if err := runChecks(t, c, test.request); !errors.Is(err, test.want) {
+			t.Errorf("%s: %v, want %v", name, err, test.want)
+		}
+	}
+	c.used.Store(c.Limits().UsableBytes)
+	if err := runChecks(t, c, attach("new", smallDeleteKeys)); err != nil {
+		t.Error("a small lease:", err)
+	}
+	c.resize(sizing.LimitsFor(0, mib))
+	if err := runChecks(t, c, inTxn); err != nil {
+		t.Error("without a budget:", err)
 	}
 }
 

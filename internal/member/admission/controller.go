@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/raft/sizing"
@@ -86,6 +87,7 @@ type Store interface {
 	DropValueCache()
 	IndexBytes() int64
 	LeaseCount() int
+	LeaseKeyCount(id lease.ID) int
 	LogicalBytes() int64
 	MemoryUse() store.MemoryUse
 	Quotas() []store.Quota

@@ -143,15 +143,28 @@ func (g *governor) reserveDelete(keys int64, isWatched bool) error {
 	if keys <= smallDeleteKeys || l.TotalBytes == 0 {
 		return nil
 	}
-	needed := keys * deleteBytes
-	if isWatched {
-		// The watchers read the events again, one after the other, and up to their limit.
-		needed += min(needed, l.ResponseBytes)
-	}
+	needed := bytesToDelete(l, keys, isWatched)
 	// Concurrent deletes share the free memory. The next update measures what they have used.
 	if g.used.Add(needed) > l.UsableBytes {
 		g.used.Add(-needed)
 		return ErrDeleteTooLarge
 	}
 	return nil
+}
+
+// canRevoke reports whether there is memory to revoke a lease with that many keys. Any member can
+// have watchers by the time the lease expires.
+func (g *governor) canRevoke(keys int64) bool {
+	l := g.Limits()
+	return keys <= smallDeleteKeys || l.TotalBytes == 0 ||
+		g.used.Load()+bytesToDelete(l, keys, true) <= l.UsableBytes
+}
+
+func bytesToDelete(l sizing.Limits, keys int64, isWatched bool) int64 {
+	needed := keys * deleteBytes
+	if isWatched {
+		// The watchers read the events again, one after the other, and up to their limit.
+		needed += min(needed, l.ResponseBytes)
+	}
+	return needed
 }

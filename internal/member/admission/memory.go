@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/member/traffic"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/wait"
@@ -22,6 +23,10 @@ var (
 	// more memory than before until the history is compacted.
 	ErrDeleteTooLarge = errors.New("too many keys to delete at once within the memory budget; " +
 		"nothing was deleted: delete smaller ranges, and compact the history after each")
+	// ErrLeaseTooLarge is returned for a put that would attach another key to a lease whose keys
+	// cannot be deleted within the budget. The expiry of that lease could not be rejected.
+	ErrLeaseTooLarge = errors.New("too many keys on one lease for the memory budget; nothing was " +
+		"written: use several leases, or raise --memory-budget")
 )
 
 // kubernetesCompactionKey is the key that the Kubernetes API server writes before each compaction.
@@ -107,6 +112,42 @@ func rangeDeletes(t *Ticket) (all []*pb.DeleteRangeRequest) {
 	traffic.Walk(t.Message, nil, func(op, _ any) {
 		if del, ok := op.(*pb.DeleteRangeRequest); ok && len(del.RangeEnd) > 0 {
 			all = append(all, del)
+		}
+	})
+	return all
+}
+
+func (c *Cluster) admitLeasedPut(t *Ticket) error {
+	if t.Kind == Write && c.limits.Load().TotalBytes != 0 && len(c.putsOnFullLeases(t)) > 0 {
+		return ErrWait
+	}
+	return nil
+}
+
+// checkLeasedPut lets a write update the keys that a full lease already has.
+func (c *Cluster) checkLeasedPut(ctx context.Context, t *Ticket) error {
+	if err := c.member.Authorize(ctx, *t.Caller, t.Message); err != nil {
+		return err
+	}
+	for _, put := range c.putsOnFullLeases(t) {
+		resp, err := c.member.Store().Range(ctx, &pb.RangeRequest{Key: put.Key})
+		if err != nil {
+			return err
+		}
+		if len(resp.Kvs) == 0 || resp.Kvs[0].Lease != put.Lease {
+			return ErrLeaseTooLarge
+		}
+	}
+	return nil
+}
+
+// putsOnFullLeases returns the puts of a request whose lease must not get more keys.
+func (c *Cluster) putsOnFullLeases(t *Ticket) (all []*pb.PutRequest) {
+	traffic.Walk(t.Message, nil, func(op, _ any) {
+		put, _ := op.(*pb.PutRequest)
+		id := lease.ID(put.GetLease())
+		if id != 0 && !c.canRevoke(int64(c.member.Store().LeaseKeyCount(id))) {
+			all = append(all, put)
 		}
 	})
 	return all
