@@ -34,6 +34,9 @@ const (
 // timer; for a strict deadline, they compare Time with it. If Apply rejects a timer's command, the
 // leader logs the error, and the timer does not fire again.
 //
+// Timers are part of the state: a restored backup has them, and a learner that runs a different
+// state machine does not see the right ones.
+//
 // Schedule fails for a name above 1 KiB or a command above 1 MiB, at MaxTimerBytes, and with
 // ErrUpgradePending below feature level 4. Apply should return the error, so an in-memory state
 // must call Schedule before it changes anything.

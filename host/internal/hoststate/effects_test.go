@@ -84,9 +84,12 @@ func TestTimerAndEventRecords(t *testing.T) {
 	}
 }
 
-func TestRestoreBeforeTheFirstEventLosesNothing(t *testing.T) {
-	s := newTestState(Versions{Level: EffectsLevel})
-	s.events.restart(1000, nil)
+// TestEventNumbersAfterARestoreFromBeforeTheUpgrade covers a group whose predecessor has reached
+// the level of events, and used their first numbers, after the backup.
+func TestEventNumbersAfterARestoreFromBeforeTheUpgrade(t *testing.T) {
+	s := newTestState(Versions{Level: EffectsLevel - 1})
+	s.entry.index = 1000
+	apply(s, UpgradeCommand(Versions{Level: EffectsLevel}, 1, time.Unix(1, 0)))
 	_ = during(s, func(e *Effects) error {
 		e.Publish(nil)
 		return nil
@@ -94,5 +97,8 @@ func TestRestoreBeforeTheFirstEventLosesNothing(t *testing.T) {
 	s.ExposeEvents()
 	if n, _, err := s.EventAfter(0); n != 1001 || err != nil {
 		t.Errorf("the first event is %d, %v", n, err)
+	}
+	if _, _, err := s.EventAfter(1); !errors.Is(err, ErrEventsLost) {
+		t.Errorf("after an event of the old group: %v", err)
 	}
 }

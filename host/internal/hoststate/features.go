@@ -118,6 +118,10 @@ func (s *State) applyUpgrade(rest []byte) session.Reply {
 		s.running.hash = firstHash
 	}
 	s.running.clock = max(s.running.clock, now)
+	if next.Level < EffectsLevel && to.Level >= EffectsLevel {
+		// This state may be restored from before an upgrade that its old group has made too.
+		s.events.restart(uint64(s.entry.index), s.changed)
+	}
 	s.mustFlush = s.mustFlush || to.Level > next.Level
 	next.Level, next.Version = max(next.Level, to.Level), max(next.Version, to.Version)
 	s.setFeatures(next)
