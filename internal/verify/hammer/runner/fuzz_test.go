@@ -15,8 +15,7 @@ func FuzzFlags(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		// Multiplying by the unit must not overflow.
-		if n, _ := parseSize(text); n != 0 && (n < 0) != strings.Contains(text, "-") {
+		if n, _ := parseSize(text); n < 0 {
 			t.Errorf("%q is parsed as %d bytes", text, n)
 		}
 		steps, err := sweep([]step{{}}, text, setValueSize)

@@ -489,7 +489,7 @@ func TestInvalidFlags(t *testing.T) {
 		"--runs 51 --clients 1,2":   "expected 1 to 50",
 		"--rate -1":                 "expected a number of requests per second",
 		"--value-size 10-5":         "the smaller size first",
-		"--value-size 1GB":          "expected a size in bytes",
+		"--value-size 1XB":          "expected a size in bytes",
 		"--value-size 100MiB":       "invalid value size",
 		"--verify --value-size 8":   "too small for --verify",
 		"--verify --total 20000001": "at most 20000000",

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/verify/hammer/workload"
 )
@@ -196,29 +197,8 @@ func setValueSize(s *step, text string) error {
 	return nil
 }
 
-// units lists the size suffixes. A suffix that ends with another one must come first.
-var units = []struct {
-	name  string
-	bytes int
-}{
-	{"kib", 1 << 10}, {"mib", 1 << 20}, {"kb", 1000}, {"mb", 1_000_000}, {"k", 1 << 10},
-	{"m", 1 << 20}, {"b", 1},
-}
-
-// parseSize parses a size. It caps huge numbers to avoid overflow; the result still fails
-// validation.
+// parseSize caps a huge size, so that it fits an int and still fails validation.
 func parseSize(text string) (int, error) {
-	text, factor := strings.ToLower(strings.TrimSpace(text)), 1
-	for _, u := range units {
-		if number, found := strings.CutSuffix(text, u.name); found {
-			text, factor = strings.TrimSpace(number), u.bytes
-			break
-		}
-	}
-	n, err := strconv.Atoi(text)
-	if err != nil {
-		return 0, err
-	}
-	const limit = workload.MaxValueBytes + 1
-	return max(-limit, min(n, limit)) * factor, nil
+	size, err := budget.ParseSize(text)
+	return int(min(size, workload.MaxValueBytes+1)), err
 }
