@@ -2,9 +2,9 @@ package servecmd
 
 import (
 	"errors"
-	"strconv"
-	"strings"
 	"time"
+
+	"github.com/prometheus/common/model"
 )
 
 const day = 24 * time.Hour
@@ -13,14 +13,9 @@ const day = 24 * time.Hour
 type daysOrDuration time.Duration
 
 func (d *daysOrDuration) Set(text string) error {
-	value, err := time.ParseDuration(text)
-	if number, inDays := strings.CutSuffix(text, "d"); inDays {
-		var days uint64
-		days, err = strconv.ParseUint(number, 10, 16) // more could overflow a time.Duration
-		value = time.Duration(days) * day
-	}
+	value, err := model.ParseDuration(text)
 	if err != nil {
-		return errors.New("expected a number and a unit, such as 365d or 12h")
+		return errors.New("expected a whole number and a unit, such as 365d or 12h")
 	}
 	*d = daysOrDuration(value)
 	return nil
