@@ -156,7 +156,8 @@ func newSubtreeImportCommand() *cobra.Command {
 		Short: "Write the keys in a JSON or YAML file",
 		Long: `Write the keys in FILE, or in standard input if FILE is "-". The file is an export, the output
 of "etcdctl get -w json", or a plain mapping from keys to values, as JSON or YAML in UTF-8 or
-UTF-16. Keys that already have the same value are not written. An updated key keeps its lease.` +
+UTF-16 with a byte order mark. Keys that already have the same value are not written. An updated key
+keeps its lease.` +
 			subtreeAtomicityHelp,
 		Example: `  kvorum subtree import app.yaml --dry-run
   kvorum subtree import app.yaml --prefix /app/staging/ --prune`,

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 
@@ -78,11 +77,6 @@ func (s *settings) readFile(path string, read func(string) ([]byte, error)) erro
 
 // readYAML reads the first YAML document of a file. Its keys are flag names and blocks.
 func (s *settings) readYAML(data []byte) error {
-	// A byte order mark indicates UTF-16, which the YAML decoder accepts.
-	marked := bytes.HasPrefix(data, []byte("\xff\xfe")) || bytes.HasPrefix(data, []byte("\xfe\xff"))
-	if !marked && !utf8.Valid(data) {
-		return errors.New("the file is not valid UTF-8: save it with UTF-8 encoding")
-	}
 	decoder := yaml.NewDecoder(bytes.NewReader(data))
 	var document yaml.Node
 	if err := decoder.Decode(&document); errors.Is(err, io.EOF) {

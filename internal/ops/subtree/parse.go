@@ -63,10 +63,8 @@ func ReadFile(r io.Reader, maxValueBytes int) (File, error) {
 
 // build decodes a file. maxBytes limits the text that is held at a time.
 func (b *fileBuilder) build(r io.Reader, maxBytes, pieceBytes int) (File, error) {
-	w, err := newWindow(r, maxBytes)
-	if err != nil {
-		return File{}, err
-	}
+	w := newWindow(r, maxBytes)
+	var err error
 	switch first, firstErr := w.firstByte(); {
 	case firstErr != nil:
 		err = firstErr

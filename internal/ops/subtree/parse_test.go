@@ -73,7 +73,6 @@ keys:
 			"no final newline":  strings.TrimSpace(want),
 			"UTF-16LE with BOM": encodeUTF16("\ufeff"+crlf, false),
 			"UTF-16BE with BOM": encodeUTF16("\ufeff"+want, true),
-			"UTF-16LE":          encodeUTF16(crlf, false), "UTF-16BE": encodeUTF16(want, true),
 		} {
 			if f, err := Parse([]byte(saved)); err != nil || describe(f) != describe(sample) {
 				t.Errorf("%s: %s, %v", name, describe(f), err)
@@ -130,7 +129,7 @@ var parseCases = map[string]string{
 	"version: 3\nrevision: 17\n":                             `"" "version"="3" "revision"="17"`,
 	"code: DE\nmessage: Hallo\n":                             `"" "code"="DE" "message"="Hallo"`,
 	"prefix: '!'\nname: bot\n":                               `"" "prefix"="!" "name"="bot"`,
-	"\x1f\x8b\x08":                                           "the file is compressed",
+	"\x1f\x8b\x08":                                           "line 1: not UTF-8 text; use an uncompressed file",
 	"prefix: /app\n":                                         `line 1: "prefix" could be a key`,
 	`{"code":3,"message":"no key"}`:                          "this is an API response",
 	`{"key":"YQ==","mod_revision":2}`:                        "this is an API response or a single entry",
@@ -206,7 +205,7 @@ func TestLargeFileIsCheckedFirst(t *testing.T) {
 		if err := write(&text); err != nil {
 			t.Fatal(err)
 		}
-		wide, _ := binary.Append(nil, binary.BigEndian, utf16.Encode([]rune(text.String())))
+		wide, _ := binary.Append(nil, binary.BigEndian, utf16.Encode([]rune("\ufeff"+text.String())))
 		for _, data := range [][]byte{text.Bytes(), wide} {
 			if got, err := ReadFile(bytes.NewReader(data), 0); !reflect.DeepEqual(got, want) {
 				t.Errorf("%.20q: got %d entries, %v", data, len(got.Entries), err)
@@ -246,13 +245,12 @@ func TestSetPrefixDoesNotRepeatThePrefix(t *testing.T) {
 	}
 }
 
-func TestParseNamesLikelyCause(t *testing.T) {
-	for text, want := range map[string]string{
-		"```yaml\na: 1\n```\n": "code fence", "// x\n{\n\"a\": 1}": "comments",
-		"keys:\n\t- key: a\n": "tabs", "a:\u00a01\nb: 2\n": "non-breaking",
+func TestCommonSyntaxErrorsAreRejected(t *testing.T) {
+	for _, text := range []string{
+		"```yaml\na: 1\n```\n", "// x\n{\n\"a\": 1}", "keys:\n\t- key: a\n", "a:\u00a01\nb: 2\n",
 	} {
-		if _, err := Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: got %v, want %q", text, err, want)
+		if _, err := Parse([]byte(text)); !strings.Contains(fmt.Sprint(err), "invalid YAML") {
+			t.Errorf("%q: got %v", text, err)
 		}
 	}
 }

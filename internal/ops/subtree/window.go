@@ -3,13 +3,13 @@ package subtree
 import (
 	"bufio"
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"unicode/utf8"
 
-	"github.com/kvorum/kvorum/internal/util/textutil"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // chunkBytes is the amount of input that is decoded at a time.
@@ -27,36 +27,14 @@ type window struct {
 	maxBytes  int
 	unlimited bool
 
-	in *bufio.Reader
-	// bom is the byte-order mark and order the byte order of UTF-16, or nil for UTF-8.
-	bom   []byte
-	order binary.ByteOrder
+	in    *bufio.Reader
 	lines int // line feeds decoded so far
 }
 
-// newWindow determines the encoding of a file.
-func newWindow(r io.Reader, maxBytes int) (*window, error) {
-	w := &window{in: bufio.NewReaderSize(r, chunkBytes), maxBytes: maxBytes}
-	start, err := w.in.Peek(8)
-	if err != nil && err != io.EOF {
-		return nil, err
-	}
-	has := func(prefix string) bool { return bytes.HasPrefix(start, []byte(prefix)) }
-	// Both formats start with ASCII, which identifies UTF-16 without a byte-order mark.
-	switch {
-	case has("\x1f\x8b"), has("\x28\xb5\x2f\xfd"), has("\xfd7zXZ"), has("PK\x03\x04"):
-		return nil, errors.New("the file is compressed; decompress it first")
-	case has("\xef\xbb\xbf"):
-		_, _ = w.in.Discard(3)
-	case has("\xff\xfe"), len(start) >= 2 && start[0] != 0 && start[1] == 0:
-		w.bom, w.order = []byte("\xff\xfe"), binary.LittleEndian
-	case has("\xfe\xff"), len(start) >= 2 && start[0] == 0 && start[1] != 0:
-		w.bom, w.order = []byte("\xfe\xff"), binary.BigEndian
-	}
-	if w.bom != nil && bytes.HasPrefix(start, w.bom) {
-		_, _ = w.in.Discard(2)
-	}
-	return w, nil
+// newWindow reads a file in UTF-8, or in UTF-16 with a byte order mark.
+func newWindow(r io.Reader, maxBytes int) *window {
+	text := transform.NewReader(r, unicode.BOMOverride(transform.Nop))
+	return &window{in: bufio.NewReaderSize(text, chunkBytes), maxBytes: maxBytes}
 }
 
 // extend appends the next chunk to text.
@@ -69,15 +47,12 @@ func (w *window) extend() error {
 		return err
 	}
 	if !w.atEnd {
-		chunk = chunk[:w.lastCharacter(chunk)] // which may be incomplete
+		chunk = chunk[:lastCharacter(chunk)] // which may be incomplete
 	}
 	_, _ = w.in.Discard(len(chunk))
-	if w.bom != nil {
-		chunk = textutil.DecodeBOM(append(w.bom[:2:2], chunk...))
-	}
 	for line := range bytes.Lines(chunk) {
 		if !utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0 {
-			return fmt.Errorf("line %d: not UTF-8 or UTF-16 text; save the file as UTF-8",
+			return fmt.Errorf("line %d: not UTF-8 text; use an uncompressed file in UTF-8",
 				w.lines+1)
 		}
 		if line[len(line)-1] == '\n' {
@@ -92,13 +67,7 @@ func (w *window) extend() error {
 }
 
 // lastCharacter returns the offset of the last character in a full chunk.
-func (w *window) lastCharacter(chunk []byte) int {
-	if w.order != nil {
-		if isLowSurrogate := w.order.Uint16(chunk[len(chunk)-2:])&0xfc00 == 0xdc00; isLowSurrogate {
-			return len(chunk) - 4
-		}
-		return len(chunk) - 2
-	}
+func lastCharacter(chunk []byte) int {
 	i := len(chunk) - 1
 	for i > len(chunk)-utf8.UTFMax && !utf8.RuneStart(chunk[i]) {
 		i--

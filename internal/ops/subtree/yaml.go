@@ -147,8 +147,7 @@ func (d *yamlDecoder) decodePiece(w *window, at yamlCursor, minBytes int) (yamlC
 	}
 	// Empty lines in place of the earlier pieces correct the line number in the message.
 	_, err := parseYAML(append(bytes.Repeat([]byte("\n"), lines), invalid...))
-	return at, fmt.Errorf("invalid YAML: %s%s", strings.TrimPrefix(fmt.Sprint(err), "yaml: "),
-		likelyCause(w.text))
+	return at, fmt.Errorf("invalid YAML: %s", strings.TrimPrefix(fmt.Sprint(err), "yaml: "))
 }
 
 // countIndicators estimates the number of nodes in a piece. It skips the values of an export, which
@@ -287,19 +286,4 @@ func (s yamlSource) startsWithTag(node *yaml.Node) bool {
 		}
 	}
 	return false
-}
-
-// likelyCause names a common reason for a YAML syntax error, which the parser's messages do not.
-func likelyCause(text []byte) string {
-	switch start := bytes.TrimSpace(text); {
-	case bytes.HasPrefix(start, []byte("```")):
-		return "; remove the Markdown code fence"
-	case bytes.HasPrefix(start, []byte("//")), bytes.HasPrefix(start, []byte("/*")):
-		return "; if the file is JSON, remove the comments"
-	case bytes.Contains(text, []byte("\n\t")):
-		return "; indent with spaces instead of tabs"
-	case bytes.ContainsRune(text, '\u00a0'):
-		return "; replace the non-breaking spaces"
-	}
-	return ""
 }
