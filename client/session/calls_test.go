@@ -53,18 +53,15 @@ func (s *faultyStore) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnRespons
 	return s.store.Txn(ctx, r)
 }
 
-func openFaulty(t *testing.T, faults ...fault) (*Session, *faultyStore) {
-	t.Helper()
-	return openFaultyWith(t, Config{}, faults...)
-}
-
 // openShared is like openFaulty, with staging leases.
 func openShared(t *testing.T, faults ...fault) (*Session, *faultyStore) {
 	t.Helper()
-	return openFaultyWith(t, Config{SharedLease: true}, faults...)
+	s, cluster := openFaulty(t, faults...)
+	s.Lease()
+	return s, cluster
 }
 
-func openFaultyWith(t *testing.T, cfg Config, faults ...fault) (*Session, *faultyStore) {
+func openFaulty(t *testing.T, faults ...fault) (*Session, *faultyStore) {
 	t.Helper()
 	cluster := &faultyStore{
 		store: newStore(), faults: make(chan fault, len(faults)),
@@ -73,7 +70,7 @@ func openFaultyWith(t *testing.T, cfg Config, faults ...fault) (*Session, *fault
 	for _, f := range faults {
 		cluster.faults <- f
 	}
-	s, err := open(t.Context(), cluster, cfg)
+	s, err := open(t.Context(), cluster, Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,8 +120,8 @@ func TestCanceledCallKeepsTheLockOfAConcurrentCall(t *testing.T) {
 	for _, faults := range faultAtEachRequest(loseResponse, loseRequest) {
 		for _, join := range []joinFunc{(*Session).Campaign, (*Session).Queue} {
 			synctest.Test(t, func(t *testing.T) {
-				cfg := Config{SharedLease: len(faults) == 3} // only then is there a third request
-				s, cluster := openFaultyWith(t, cfg, faults...)
+				s, cluster := openFaulty(t, faults...)
+				s.exposed.Store(len(faults) == 3) // only then is there a third request
 				cancel := startCall(t, s, (*Session).Campaign)
 				if _, err := join(s, t.Context(), "l", nil); err != nil {
 					t.Fatal(err)

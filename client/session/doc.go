@@ -22,7 +22,7 @@
 // operations that require mutual exclusion.
 //
 // A request that has timed out may still be applied. After such a request, the session watches its
-// key, and deletes the key if no caller has received it. See also [Config.SharedLease].
+// key, and deletes the key if no caller has received it. See also [Session.Lease].
 //
 // Each session runs three goroutines, and one for each watched key. Close waits for them to exit.
 package session

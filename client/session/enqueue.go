@@ -48,30 +48,35 @@ func (s *Session) enqueue(ctx context.Context, c *call, value []byte, update boo
 	if err != nil {
 		return err
 	}
+	if s.isInherited(c.turn) {
+		c.created = c.turn.Token
+	}
 	if update && !bytes.Equal(kv.Value, value) {
 		return c.turn.Proclaim(ctx, value)
 	}
 	return nil
 }
 
-// needsStaging reports whether the session could not watch for a late key with this value.
-func (s *Session) needsStaging(value []byte) bool {
+// needsStaging reports whether the session could not watch for a late key.
+func (s *Session) needsStaging() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// Every library's lock has an empty value.
-	isAmbiguous := s.shared || (s.exposed.Load() && len(value) == 0)
-	return isAmbiguous || len(s.late) >= maxLateKeys
+	return s.exposed.Load() || len(s.late) >= maxLateKeys
+}
+
+// isInherited reports whether the key of t is from the previous process of a resumed session. That
+// process is gone, so a call that fails must delete the key.
+func (s *Session) isInherited(t *Turn) bool {
+	mayBeOfAnotherLibrary := s.exposed.Load() && t.Token > s.openedAt
+	return s.resumed && !mayBeOfAnotherLibrary && !s.isQueued(t)
 }
 
 // createKey creates or finds the key, and ensures that it is attached to the session's lease.
 func (s *Session) createKey(ctx context.Context, c *call, value []byte) (*mvccpb.KeyValue, error) {
-	if !s.needsStaging(value) {
+	if !s.needsStaging() {
 		kv, err := s.createAndMove(ctx, c, value, s.lease)
 		if c.unsettled {
 			s.expectLateKey(string(c.turn.Key), value)
-		}
-		if err == nil && s.resumed && !s.isQueued(c.turn) {
-			c.created = c.turn.Token // the key may be from the previous process, which is gone
 		}
 		return kv, err
 	}

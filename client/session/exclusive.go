@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// localQueues orders the callers of Lock under Config.ExclusiveLocks. A session has only one key in
-// a lock's queue, so its callers use that key one at a time, in the order of their arrival.
+// localQueues orders the callers of Lock. A session has only one key in a lock's queue, so its
+// callers use that key one at a time, in the order of their arrival.
 type localQueues struct {
 	mu sync.Mutex
 	// callers has a channel for each caller, by lock name. Invariant: only the first is closed.

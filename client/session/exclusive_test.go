@@ -2,17 +2,20 @@ package session
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
 // TestExclusiveLocksAreFair queues five callers behind a holder that locks again at once. One of
 // them gives up.
 func TestExclusiveLocksAreFair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := opened(t, newStore(), Config{ExclusiveLocks: true})
+		s := opened(t, newStore(), Config{})
 		var order []int // guarded by the lock
 		visit := func(ctx context.Context, caller int) {
 			if lock, err := s.Lock(ctx, "l"); err == nil {
@@ -38,6 +41,27 @@ func TestExclusiveLocksAreFair(t *testing.T) {
 		callers.Wait()
 		if want := []int{0, 1, 3, 4, 5}; !slices.Equal(order, want) || len(s.local.callers) > 0 {
 			t.Errorf("order %v, want %v; still queued: %v", order, want, s.local.callers)
+		}
+	})
+}
+
+func TestHolderThatLostItsKeyLocksAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newStore()
+		s := opened(t, cluster, Config{})
+		lost := mustLock(t, s)
+		_, err := cluster.Txn(t.Context(), &pb.TxnRequest{
+			Compare: []*pb.Compare{createdAt(lost.Key, lost.Token)},
+			Success: []*pb.RequestOp{deleteOp(lost.Key)},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := lost.Hold(t.Context()); !errors.Is(err, ErrDeleted) {
+			t.Fatal(err)
+		}
+		if _, err := lockWithinAMinute(t, s, "l"); err != nil {
+			t.Error(err)
 		}
 	})
 }

@@ -89,13 +89,17 @@ func TestRestartedProgramResumesItsLock(t *testing.T) {
 }
 
 func TestResumedWaiterLeavesTheQueueWhenItGivesUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cluster := newStore()
-		holder := mustLock(t, opened(t, cluster, Config{}))
-		lease, _ := crashedHolder(t, cluster)
-		startCall(t, opened(t, cluster, Config{Lease: lease}), joinLock)()
-		if queue := cluster.queue(); !slices.Equal(queue, []int64{holder.Token}) {
-			t.Errorf("the queue is %v, want only %d", queue, holder.Token)
-		}
-	})
+	for _, exposed := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			cluster := newStore()
+			holder := mustLock(t, opened(t, cluster, Config{}))
+			lease, _ := crashedHolder(t, cluster)
+			s := opened(t, cluster, Config{Lease: lease})
+			s.exposed.Store(exposed)
+			startCall(t, s, joinLock)()
+			if queue := cluster.queue(); !slices.Equal(queue, []int64{holder.Token}) {
+				t.Errorf("exposed %t: the queue is %v, want only %d", exposed, queue, holder.Token)
+			}
+		})
+	}
 }

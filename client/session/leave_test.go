@@ -135,7 +135,7 @@ func TestSessionCompletesACanceledLeave(t *testing.T) {
 func TestExclusiveLocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newStore()
-		s, other := opened(t, cluster, Config{ExclusiveLocks: true}), opened(t, cluster, Config{})
+		s, other := opened(t, cluster, Config{}), opened(t, cluster, Config{})
 		lock := func(s *Session, name string, want error) *Turn {
 			t.Helper()
 			turn, err := lockWithinAMinute(t, s, name)
@@ -149,9 +149,9 @@ func TestExclusiveLocks(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		lock(other, "l", nil)
+		held := lock(other, "l", nil)
 		lock(s, "l", context.DeadlineExceeded)
-		leave(lock(other, "l", nil)) // by default, a session can acquire its lock again
+		leave(held)
 		first := lock(s, "l", nil)
 		lock(s, "unrelated", nil)
 		time.AfterFunc(time.Second, func() { leave(first) })

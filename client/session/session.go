@@ -54,16 +54,6 @@ type Config struct {
 	Notice time.Duration
 	// RequestTimeout limits each request. Zero means DefaultRequestTimeout.
 	RequestTimeout time.Duration
-	// ExclusiveLocks makes Lock also exclude the other callers of Lock on this session, like a
-	// sync.Mutex, until the holder calls Leave. They acquire the lock in the order of their calls.
-	// Set it if goroutines share the session. By default, as in etcd, a lock belongs to the
-	// session: every caller gets it, and any Leave releases it.
-	ExclusiveLocks bool
-	// SharedLease must be set if another library, such as etcd's concurrency package, uses the
-	// session's lease to campaign in the same election with the same value. Otherwise the cleanup
-	// after a lost request could end that library's leadership. Joining a queue then takes a second
-	// lease and two writes, so observers other than Observe may report a new leader twice.
-	SharedLease bool
 	// Lease, if not 0, is an existing lease that the session takes over instead of granting one,
 	// and whose TTL applies. A program that restarts within that TTL can pass its previous
 	// Session.Lease. Lock and Campaign then resume its positions, with the same fencing tokens. The
@@ -110,10 +100,9 @@ type Session struct {
 	staging stagingLeases
 	// cleanupFailed wakes runCleanup.
 	cleanupFailed chan struct{}
-	exclusive     bool        // Config.ExclusiveLocks
-	shared        bool        // Config.SharedLease
 	exposed       atomic.Bool // Lease has been called, so another library may use the lease
 	resumed       bool        // Config.Lease is set
+	openedAt      int64       // the cluster's revision at Open, or an earlier one
 	local         localQueues
 	// responsive is canceled, and replaced, when a keep-alive fails.
 	responsive atomic.Pointer[context.Context]
@@ -130,15 +119,15 @@ func open(ctx context.Context, c kvClient, cfg Config) (*Session, error) {
 		return nil, fmt.Errorf("open session: %w", err)
 	}
 	began, suspended := time.Now(), totalSuspended()
-	lease, ttl, err := obtainLease(ctx, c, cfg)
+	lease, err := obtainLease(ctx, c, cfg)
 	if err != nil {
 		return nil, err
 	}
 	s := &Session{
-		retrier: retrier{client: c, timeout: cfg.RequestTimeout}, lease: lease,
-		ttl: ttl, cleanupFailed: make(chan struct{}, 1),
-		exclusive: cfg.ExclusiveLocks, calls: map[string]callGroup{}, queued: map[string]int64{},
-		shared: cfg.SharedLease, resumed: cfg.Lease != 0,
+		retrier: retrier{client: c, timeout: cfg.RequestTimeout}, lease: lease.ID,
+		ttl: time.Duration(lease.TTL) * time.Second, cleanupFailed: make(chan struct{}, 1),
+		calls: map[string]callGroup{}, queued: map[string]int64{},
+		resumed: cfg.Lease != 0, openedAt: lease.GetHeader().GetRevision(),
 		local: localQueues{callers: map[string][]chan struct{}{}},
 	}
 	s.staging = stagingLeases{
@@ -168,22 +157,25 @@ func open(ctx context.Context, c kvClient, cfg Config) (*Session, error) {
 }
 
 // obtainLease grants a lease, or renews Config.Lease.
-func obtainLease(ctx context.Context, c kvClient, cfg Config) (int64, time.Duration, error) {
+func obtainLease(ctx context.Context, c kvClient, cfg Config) (*pb.LeaseGrantResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, cfg.RequestTimeout)
 	defer cancel()
 	if cfg.Lease == 0 {
 		resp, err := c.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: int64(cfg.TTL / time.Second)})
 		if err != nil {
-			return 0, 0, fmt.Errorf("failed to grant lease: %w", err)
+			return nil, fmt.Errorf("failed to grant lease: %w", err)
 		}
-		return resp.ID, time.Duration(resp.TTL) * time.Second, nil
+		return resp, nil
 	}
-	ttl, err := renewer{client: c, lease: cfg.Lease}.renew(ctx)
+	resp, err := c.LeaseKeepAlive(ctx, cfg.Lease)
+	if err == nil && resp.TTL <= 0 {
+		err = ErrNoLease
+	}
 	if err != nil {
-		return 0, 0, fmt.Errorf("failed to resume lease %x: %w", cfg.Lease, err)
+		return nil, fmt.Errorf("failed to resume lease %x: %w", cfg.Lease, err)
 	}
-	cfg.TTL = ttl
-	return cfg.Lease, ttl, cfg.validate()
+	cfg.TTL = time.Duration(resp.TTL) * time.Second
+	return &pb.LeaseGrantResponse{Header: resp.Header, ID: cfg.Lease, TTL: resp.TTL}, cfg.validate()
 }
 
 func (s *Session) resetResponsive() context.CancelFunc {
@@ -242,9 +234,10 @@ func (s *Session) renewUntilResume(k renewer) error {
 
 // Lease returns the lease ID. Keys attached to the lease are deleted when the session ends.
 //
-// A lock's key is named after the lease, so another library that locks the same name with this
-// lease shares the key. Once Lease has been called, Lock therefore behaves as with
-// Config.SharedLease. A failed call deletes its own key, even if the library has started to use it.
+// A queue's key is named after the lease, so another library that uses the same name with this
+// lease shares the key. Once Lease has been called, joining a queue therefore takes a second lease
+// and two writes, and observers other than Observe may report a new leader twice. A failed call
+// deletes a key that it has created, even if the library has started to use it.
 func (s *Session) Lease() int64 {
 	s.exposed.Store(true)
 	return s.lease

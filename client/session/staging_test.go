@@ -110,7 +110,6 @@ func (s *store) lockLikeEtcd(lease int64) int64 {
 	return s.keys[s.find(key)].CreateRevision
 }
 
-// A program of release 0.6.0 shares its lease without Config.SharedLease.
 func TestLostRequestKeepsLaterLocksOfALibraryThatWasGivenTheLease(t *testing.T) {
 	for _, givenFirst := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -196,7 +195,8 @@ func TestStagingLeaseExpires(t *testing.T) {
 func TestStagingLeaseIsReusedAndRevoked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newStore()
-		s := opened(t, cluster, Config{SharedLease: true})
+		s := opened(t, cluster, Config{})
+		s.Lease()
 		wantLeases := func(want int, when string) {
 			t.Helper()
 			if got := len(cluster.leaseIDs()); got != want {
@@ -221,7 +221,8 @@ func TestSharedSessionLocksAtTheLeaseLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newStore()
 		cluster.maxLeases = 1
-		s := opened(t, cluster, Config{SharedLease: true})
+		s := opened(t, cluster, Config{})
+		s.Lease()
 		mustLock(t, s)
 		if len(cluster.events) != 1 || cluster.keys[0].Lease != s.Lease() {
 			t.Errorf("the writes are %v", cluster.events)
@@ -273,10 +274,11 @@ func (s lateRevokingStore) LeaseRevoke(
 func TestRevocationOutlastsTheCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := lateRevokingStore{newStore(), time.Now().Add(2 * DefaultRequestTimeout)}
-		s, err := open(t.Context(), cluster, Config{SharedLease: true})
+		s, err := open(t.Context(), cluster, Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
+		s.Lease()
 		defer s.Close()
 		cluster.unknown = 1
 		startCall(t, s, joinLock)()
@@ -350,13 +352,12 @@ func TestLocksOnALossyNetwork(t *testing.T) {
 			var workers sync.WaitGroup
 			var sessions []*Session
 			for range 2 {
-				s, err := open(t.Context(), cluster, Config{
-					ExclusiveLocks: true, SharedLease: seed%2 == 0,
-				})
+				s, err := open(t.Context(), cluster, Config{})
 				if err != nil {
 					t.Fatal(err)
 				}
 				defer s.Close()
+				s.exposed.Store(seed%2 == 0)
 				sessions = append(sessions, s)
 			}
 			cluster.lossy.Store(true)
@@ -408,4 +409,19 @@ func (s *store) queue() (tokens []int64) {
 		tokens = append(tokens, kv.CreateRevision)
 	}
 	return tokens
+}
+
+func TestLostCampaignKeepsTheLeadershipOfAnotherLibrary(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, cluster := openShared(t, loseRequest)
+		value := []byte("host-a")
+		startCall(t, s, func(s *Session, ctx context.Context, _ string, _ []byte) (*Turn, error) {
+			return s.Campaign(ctx, "l", value)
+		})()
+		cluster.mu.Lock()
+		cluster.putLocked(&pb.PutRequest{Key: s.newTurn("l").Key, Value: value, Lease: s.Lease()})
+		cluster.mu.Unlock()
+		synctest.Wait()
+		cluster.wantLock(t, context.DeadlineExceeded)
+	})
 }

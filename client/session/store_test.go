@@ -81,7 +81,9 @@ func (s *store) LeaseKeepAlive(ctx context.Context, id int64) (*pb.LeaseKeepAliv
 	if !s.leases[id] {
 		return &pb.LeaseKeepAliveResponse{ID: id}, nil
 	}
-	return &pb.LeaseKeepAliveResponse{ID: id, TTL: 10}, nil
+	return &pb.LeaseKeepAliveResponse{
+		Header: &pb.ResponseHeader{Revision: s.revision}, ID: id, TTL: 10,
+	}, nil
 }
 
 func (s *store) Range(_ context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {

@@ -32,16 +32,14 @@ type Turn struct {
 }
 
 // Lock blocks until it acquires the named lock. The lock is released by Leave or when the session
-// ends. Goroutines that share the session exclude each other only with Config.ExclusiveLocks.
+// ends. Like a sync.Mutex, it is not reentrant: callers that share the session also exclude each
+// other, and acquire the lock in the order of their calls.
 //
 // After an error, the session leaves the queue unless an earlier or concurrent call uses the
 // position. That can delay the return by Config.RequestTimeout, and then continues in the
 // background. If a request that was still in flight acquires the lock later, the session releases
 // it.
 func (s *Session) Lock(ctx context.Context, name string) (*Turn, error) {
-	if !s.exclusive {
-		return s.acquire(ctx, name, nil, false)
-	}
 	waiting, cancel := s.With(ctx)
 	defer cancel()
 	unreserve, err := s.local.enter(waiting, name)
@@ -143,6 +141,7 @@ func (t *Turn) predecessor(ctx context.Context) (before *mvccpb.KeyValue, revisi
 	case err != nil:
 		return nil, 0, err
 	case len(own) == 0 || own[0].CreateRevision != t.Token:
+		t.admitNext()
 		return nil, 0, ErrDeleted
 	case len(others) == 0:
 		return nil, revision, nil
@@ -185,14 +184,20 @@ func (t *Turn) Proclaim(ctx context.Context, value []byte) error {
 // nothing if the key has already been deleted or re-created. After an error, as with a canceled
 // ctx, the lock must be considered released: the session completes the deletion in the background.
 func (t *Turn) Leave(ctx context.Context) error {
-	if t.unreserve != nil {
-		defer t.unreserve()
-	}
+	defer t.admitNext()
 	err := t.deleteKey(ctx)
 	if err != nil {
 		wait.Signal(t.session.cleanupFailed)
 	}
 	return err
+}
+
+// admitNext lets the session's next caller of Lock proceed. It is also called when the key is found
+// deleted, because a holder that has lost its lock may call Lock again without Leave.
+func (t *Turn) admitNext() {
+	if t.unreserve != nil {
+		t.unreserve()
+	}
 }
 
 func (t *Turn) deleteKey(ctx context.Context) error {
@@ -218,6 +223,7 @@ func (t *Turn) doIfQueued(ctx context.Context, op *pb.RequestOp) error {
 			Compare: []*pb.Compare{createdAt(t.Key, t.Token)}, Success: []*pb.RequestOp{op},
 		})
 		if err == nil && !resp.Succeeded {
+			t.admitNext()
 			return ErrDeleted
 		}
 		return err

@@ -77,9 +77,7 @@ func (l lostLock) run(t *testing.T, other *clientv3.Client) {
 	})
 	harness.Must(t, err)
 	defer c.Close()
-	s, err := session.Open(ctx, c, session.Config{
-		TTL: time.Hour, RequestTimeout: stepTimeout, SharedLease: l.sameLease,
-	})
+	s, err := session.Open(ctx, c, session.Config{TTL: time.Hour, RequestTimeout: stepTimeout})
 	harness.Must(t, err)
 	defer s.Close()
 	var wantInTheEnd error
