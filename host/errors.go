@@ -65,32 +65,6 @@ var ErrRemoved = replica.ErrRemoved
 // rejoin the existing group.
 var ErrSecondGroup = errors.New("an existing group already has a member at this address")
 
-// Rejected is the error returned to the proposer when StateMachine.Apply returns an error. It is
-// also returned for a query that fails or panics. A gRPC client receives only the beginning of a
-// text that exceeds its limit for trailers.
-type Rejected struct {
-	// Code is the error's gRPC status code, or codes.FailedPrecondition if it has none.
-	Code codes.Code
-	Text string
-}
-
-// Error returns the state machine's error message.
-func (r *Rejected) Error() string { return r.Text }
-
-// GRPCStatus returns the status that a client receives if a handler returns r.
-func (r *Rejected) GRPCStatus() *status.Status { return status.New(r.Code, r.Text) }
-
-// rejection converts an error of the state machine to the one that the caller receives.
-func rejection(err error) *Rejected { return (*Rejected)(session.Reject(storable(err))) }
-
-// storable converts a *Rejected to its internal form, and returns any other error unchanged.
-func storable(err error) error {
-	if r, ok := err.(*Rejected); ok {
-		return (*session.Rejection)(r)
-	}
-	return err
-}
-
 // outcome wraps an error of Propose or Read with the gRPC status code that tells a client whether
 // it may retry.
 type outcome struct {

@@ -148,7 +148,12 @@ func (l *trailerLimits) fit(ctx context.Context, err error) error {
 		return err
 	}
 	const maxEncodedBytes = 3 // of one byte of valid text
-	return status.Error(s.Code(), shorten(s.Message(), min(shortErrorBytes, limit/maxEncodedBytes)))
+	short := s.Proto()
+	short.Message = shorten(s.Message(), min(shortErrorBytes, limit/maxEncodedBytes))
+	if trailerBytes(status.FromProto(short)) > limit {
+		short.Details = nil
+	}
+	return status.ErrorProto(short)
 }
 
 // fitStream is an interceptor that applies fit to the error of a stream.

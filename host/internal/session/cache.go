@@ -147,9 +147,10 @@ func (c *cache) once(h Header, level uint64, changed Recorder, run func() Reply)
 	}
 	r := run()
 	r.Part = at.part
-	c.keep(n, at, r.clone())
+	kept := r.keptAt(level)
+	c.keep(n, at, kept)
 	if changed != nil {
-		changed.Set(resultKey(n.id, at), r.encode())
+		changed.Set(resultKey(n.id, at), kept.encode())
 	}
 	for c.bytes[min(level, 1)] > MaxKeptBytes && len(c.byID) > 1 {
 		c.evict(c.byUse.Front().Value.(*session), changed)

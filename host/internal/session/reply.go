@@ -4,9 +4,6 @@ import (
 	"errors"
 	"slices"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -18,26 +15,6 @@ type Reply struct {
 	Index group.Index
 	// Part is the part number under which the result of a numbered command is cached.
 	Part uint64
-}
-
-// Rejection is the stored form of an error of the state machine. It converts to host.Rejected.
-type Rejection struct {
-	Code codes.Code
-	Text string
-}
-
-func (r *Rejection) Error() string { return r.Text }
-
-// Reject converts a state machine error to a form that can be stored, so that all members and
-// all retries return the same error.
-func Reject(err error) *Rejection {
-	if r, ok := err.(*Rejection); ok && r.Code != codes.OK { // OK is stored for a success
-		return r
-	}
-	if s, ok := status.FromError(err); ok && s.Code() != codes.OK {
-		return &Rejection{Code: s.Code(), Text: s.Message()}
-	}
-	return &Rejection{Code: codes.FailedPrecondition, Text: err.Error()}
 }
 
 // IsRefusal reports whether a reply's error means that the application did not get the command.
@@ -57,29 +34,37 @@ func (r Reply) clone() Reply {
 	return Reply{Result: slices.Clone(r.Result)}
 }
 
+// keptAt returns the copy of r that is cached at a feature level.
+func (r Reply) keptAt(level uint64) Reply {
+	r = r.clone()
+	if no, ok := r.Err.(*Rejection); ok && level < extraLevel {
+		no.Extra = Extra{}
+	}
+	return r
+}
+
 // size returns the size that a cached reply counts toward MaxKeptBytes. From feature level 1, all
-// error messages shorter than 1 KiB count the same, so that members evict the same sessions even if
-// their programs word a rejection differently.
+// rejections with less than 1 KiB of text and details count the same, so that members evict the
+// same sessions even if their programs word a rejection differently.
 func (r Reply) size(level int) int {
 	const overhead, shortMessage, longMessage = 64, 256, 1 << 10
 	if r.Err == nil {
 		return overhead + len(r.Result)
 	}
-	n := len(r.Err.Error())
+	no := Reject(r.Err)
+	n := len(no.Text) + len(no.Extra.details)
 	if level > 0 && n < longMessage {
 		n = shortMessage
 	}
 	return overhead + n
 }
 
-// encode returns one byte with the gRPC code (0 for success), followed by the result or the error
-// message.
+// encode returns 0 followed by the result, or an encoded Rejection.
 func (r Reply) encode() []byte {
 	if r.Err == nil {
 		return append([]byte{0}, r.Result...)
 	}
-	no := Reject(r.Err)
-	return append([]byte{byte(no.Code)}, no.Text...)
+	return Reject(r.Err).encode()
 }
 
 func decodeReply(b []byte) (Reply, error) {
@@ -89,5 +74,6 @@ func decodeReply(b []byte) (Reply, error) {
 	case b[0] == 0:
 		return Reply{Result: slices.Clone(b[1:])}, nil
 	}
-	return Reply{Err: &Rejection{Code: codes.Code(b[0]), Text: string(b[1:])}}, nil
+	no, err := decodeRejection(b)
+	return Reply{Err: no}, err
 }
