@@ -3,6 +3,8 @@ package host_test
 import (
 	"context"
 	"log/slog"
+	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -62,7 +64,6 @@ func TestSurvivorServesWhatItServedBefore(t *testing.T) {
 	})
 }
 
-// Release 0.6.0 allowed this, so it must not deadlock the replay.
 func TestApplyFunctionMayViewDuringAReplay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := hosttest.NewNetwork()
@@ -89,4 +90,67 @@ func TestApplyFunctionMayViewDuringAReplay(t *testing.T) {
 			n.Crash("a")
 		}
 	})
+}
+
+// restartWithReplay crashes a member after it has served the key "served". The restarted member
+// calls replay for each command.
+func restartWithReplay(t *testing.T, replay func()) (*host.Member, *host.Disk) {
+	n := hosttest.NewNetwork()
+	open := func(before func()) (*host.Member, *host.Disk) {
+		state := host.OnDisk(func(b *host.Batch, key []byte) ([]byte, error) {
+			before()
+			b.Set(key, key)
+			return nil, nil
+		})
+		return openMember(t, n.Config("a", host.Config{
+			Bootstrap: true, State: state, Logger: slog.New(slog.DiscardHandler),
+		})), state
+	}
+	m, _ := open(func() {})
+	for _, key := range []string{"first", "served", "last"} {
+		if _, err := m.Propose(within(t), []byte(key)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	n.Crash("a")
+	return open(replay)
+}
+
+func viewServed(state *host.Disk) (found bool, err error) {
+	err = state.View(func(r *host.Reader) error {
+		found = r.Get([]byte("served")) != nil
+		return nil
+	})
+	return found, err
+}
+
+func TestReadWaitsForASlowReplay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, state := restartWithReplay(t, func() { <-time.After(25 * time.Second) })
+		if found, err := viewServed(state); !found {
+			t.Errorf("a view lacks a key that was served before: %v", err)
+		}
+	})
+}
+
+// A goroutine that waits for a mutex stops the fake clock, so this test uses the real one.
+func TestReadThatBlocksTheReplayFails(t *testing.T) {
+	t.Parallel()
+	var mu sync.Mutex
+	mu.Lock()
+	m, state := restartWithReplay(t, func() {
+		mu.Lock()
+		defer mu.Unlock()
+	})
+	_, err := viewServed(state)
+	mu.Unlock()
+	if err == nil || !strings.Contains(err.Error(), "waiting for a lock") {
+		t.Errorf("a view with the lock: %v", err)
+	}
+	if err := m.WaitReady(within(t)); err != nil {
+		t.Fatal(err)
+	}
+	if found, err := viewServed(state); !found {
+		t.Errorf("a view after the replay: %v", err)
+	}
 }
