@@ -15,8 +15,7 @@ import (
 	"github.com/kvorum/kvorum/replica"
 )
 
-// admin adapts a Member to the RaftAdmin service. Calls have already been authorized by
-// Config.Authorize.
+// admin adapts a Member to the RaftAdmin service. Member.authorize has already permitted its calls.
 type admin struct{ m *Member }
 
 var _ raftadmin.Member = admin{}
@@ -82,7 +81,7 @@ func (a admin) VerifyLeader(ctx context.Context) error {
 }
 
 func (a admin) Barrier(ctx context.Context) (Index, error) {
-	r, err := a.m.await(ctx)
+	r, err := a.m.awaitGroup(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -90,7 +89,7 @@ func (a admin) Barrier(ctx context.Context) (Index, error) {
 }
 
 func (a admin) Flush(ctx context.Context) error {
-	r, err := a.m.await(ctx)
+	r, err := a.m.awaitGroup(ctx)
 	if err != nil {
 		return err
 	}
@@ -148,7 +147,7 @@ func (a admin) change(ctx context.Context, c raftadmin.Change) error {
 			return err
 		}
 	}
-	if _, err := a.m.await(ctx); err != nil {
+	if _, err := a.m.awaitGroup(ctx); err != nil {
 		return err
 	}
 	b := a.m.state.Members()

@@ -21,8 +21,8 @@ const backupChunkBytes = 256 << 10
 // write that was acknowledged before the call, so it requires a quorum. It can be taken on any
 // member while the group accepts writes. Config.RestoreSnapshot restores it.
 //
-// "kvorum snapshot save" calls Backup remotely. An on-disk state is streamed. Close waits for a
-// write to w that is in progress.
+// With Config.ServeBackups, "kvorum snapshot save" calls Backup remotely. An on-disk state is
+// streamed. Close waits for a write to w that is in progress.
 func (m *Member) Backup(ctx context.Context, w io.Writer) (Index, error) {
 	if err := m.Read(ctx, func() {}); err != nil {
 		return 0, err
@@ -67,7 +67,7 @@ type backupService struct {
 func (s backupService) Save(
 	_ *hostpb.SaveRequest, stream grpc.ServerStreamingServer[hostpb.SaveResponse],
 ) error {
-	if err := s.m.cfg.authorizeBackup(stream.Context()); err != nil {
+	if err := s.m.authorizeBackup(stream.Context()); err != nil {
 		return err
 	}
 	w := bufio.NewWriterSize(chunkWriter{stream}, backupChunkBytes)

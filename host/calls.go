@@ -40,8 +40,6 @@ var (
 // A command gets the result of an earlier attempt's command with the same name, or of an unnamed
 // one with the same bytes. Otherwise it is applied, if each earlier command has already been
 // matched or the two have different names. In every other case it fails with this error.
-//
-// Config.ExactRetries describes the exceptions that apply by default.
 var ErrCommandMismatch = session.ErrCommandMismatch
 
 // WithCommandName returns a context that identifies one command within an RPC or an idempotency
@@ -50,8 +48,8 @@ var ErrCommandMismatch = session.ErrCommandMismatch
 //
 // Use names in a handler whose commands can differ between attempts: conditional ones, or ones with
 // the time or a random value. Outside an RPC from hostclient or an idempotency key, the name has no
-// effect. From feature level 3, a build that sets Config.ExactRetries can add names in a rolling
-// deployment. Under an idempotency key, the previous build must have set it too.
+// effect. A build can add names in a rolling deployment. The unnamed commands of one call are
+// proposed one at a time.
 func WithCommandName(ctx context.Context, name string) context.Context {
 	return session.WithName(ctx, name)
 }
@@ -80,22 +78,18 @@ func (m *Member) proposeNumbered(
 ) (*session.Reply, error) {
 	c := session.Command{
 		Data: command, Group: m.identity.Cluster, Level: m.state.Versions().Level,
-		Exact: m.cfg.ExactRetries,
 		Send: func(h session.Header) (*session.Reply, error) {
 			framed := hoststate.AppendNumbered(stamp, h, command)
 			stamp = slices.Clip(stamp) // the replica may retain the buffer
 			return m.replicate(ctx, framed)
 		},
 	}
-	if r.IsRPC() && !c.Exact {
-		c.Site = session.CallSite()
-	}
 	return r.Propose(ctx, c)
 }
 
 // groupIDs is the session.Origin of the RPCs that this member receives.
 func (m *Member) groupIDs(ctx context.Context) (current, first uint64, err error) {
-	if _, err := m.await(ctx); err != nil {
+	if _, err := m.awaitGroup(ctx); err != nil {
 		return 0, 0, err
 	}
 	if earlier := m.state.Members().RestoredFrom; len(earlier) > 0 {

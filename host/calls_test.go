@@ -41,9 +41,8 @@ func (h handler) config() host.Config {
 	}
 }
 
-// proposeEach proposes the words of the request. A word NAME=COMMAND has a name, a word +COMMAND
-// has another call site, a word -COMMAND is not sent, and "read" and "stale" read the state. "fail"
-// interrupts the handler.
+// proposeEach proposes the words of the request. A word NAME=COMMAND has a name, a word -COMMAND
+// is not sent, "stale" reads the state, and "fail" interrupts the handler.
 func proposeEach(ctx context.Context, m *host.Member, request string) (result []byte, err error) {
 	for _, word := range strings.Fields(request) {
 		ctx := ctx
@@ -53,16 +52,12 @@ func proposeEach(ctx context.Context, m *host.Member, request string) (result []
 		switch {
 		case word == "fail":
 			err = errors.New("interrupted")
-		case word == "read":
-			err = m.Read(ctx, func() {})
 		case word == "stale":
 			m.ReadStale(func() {})
 		case word[0] == '-':
 			canceled, cancel := context.WithCancel(ctx)
 			cancel()
 			_, _ = m.Propose(canceled, []byte(word[1:]))
-		case word[0] == '+':
-			result, err = m.Propose(ctx, []byte(word[1:]))
 		default:
 			result, err = m.Propose(ctx, []byte(word))
 		}
@@ -95,10 +90,9 @@ type retryCase struct {
 	total              int
 }
 
-func (c retryCase) run(t *testing.T, exact bool) {
+func (c retryCase) run(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, cfg := newGroup(t), handler(proposeEach).config()
-		cfg.ExactRetries = exact
 		g.start("a", cfg)
 		send := g.attempts("a")
 		if _, err := send(c.first + " fail"); !strings.Contains(fmt.Sprint(err), "interrupted") {
@@ -109,34 +103,25 @@ func (c retryCase) run(t *testing.T, exact bool) {
 			got = mismatch
 		}
 		if got != c.want || g.read("a") != c.total {
-			t.Errorf("%+v, exact %t: got %q, %v and a total of %d", c, exact, got, err, g.read("a"))
+			t.Errorf("%+v: got %q, %v and a total of %d", c, got, err, g.read("a"))
 		}
 	})
 }
 
 func TestRetryWithDifferentCommands(t *testing.T) {
-	// The same command with a new timestamp, or another one that a local cache has selected.
-	retryCase{"1", "10", "1", 1}.run(t, false)
-	retryCase{"1", "10", mismatch, 1}.run(t, true)
-	// A conditional command that is skipped, or the same command in a build without names.
-	retryCase{"a=1", "10", "11", 11}.run(t, false)
-	retryCase{"a=1 10", "10 100", "111", 111}.run(t, false)
-	retryCase{"a=1", "10", mismatch, 1}.run(t, true)
 	for _, c := range []retryCase{
+		{"1", "10", mismatch, 1},   // a new timestamp, or a command that a local cache has selected
+		{"a=1", "10", mismatch, 1}, // a skipped command, or the same one in a build without names
+		{"a=1 10", "10 100", mismatch, 11},
 		{"1 10", "1 10", "11", 11},
 		{"1", "1 10", "11", 11},
 		{"1 1", "1 1 1", "3", 3},
-		{"1 10", "10", "11", 11},   // the conditional first command is skipped
-		{"1 10", "10 1", "1", 11},  // reordered
-		{"1", "10 1", mismatch, 1}, // a loop over a map
-		{"1", "10 +1", mismatch, 1},
+		{"1 10", "10", "11", 11},           // the conditional first command is skipped
+		{"1 10", "10 1", "1", 11},          // reordered
+		{"1", "10 1", mismatch, 1},         // a loop over a map
 		{"1 10", "100 1000", mismatch, 11}, // the same with timestamps
 		{"-1 1", "1", "1", 1},              // the handler repeats a command that was not sent
 		{"-10 1", "1", "1", 1},
-		{"1", "+10", mismatch, 1},          // another branch
-		{"read 1", "read 10", mismatch, 1}, // possibly the next element of a loop
-		{"stale 1", "stale 10", mismatch, 1},
-		{"read 1", "read 1 10", "11", 11},
 		{"a=1", "b=10", "11", 11}, // a new command
 		{"a=1", "a=10", "1", 1},   // another encoding
 		{"a=1 10", "10", "11", 11},
@@ -148,8 +133,7 @@ func TestRetryWithDifferentCommands(t *testing.T) {
 		{"a=1", "1", mismatch, 1}, // the retry reaches the program without them
 		{"a=1 10", "1 b=10", mismatch, 11},
 	} {
-		c.run(t, false)
-		c.run(t, true)
+		c.run(t)
 	}
 }
 
@@ -186,35 +170,31 @@ func TestFreshIDIsUndecidable(t *testing.T) {
 }
 
 func TestConcurrentCommandsOfOneCall(t *testing.T) {
-	for _, exact := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			cfg := handler(func(ctx context.Context, m *host.Member, r string) ([]byte, error) {
-				words := strings.Fields(r)
-				errs := make([]error, len(words))
-				var all sync.WaitGroup
-				for i, word := range words {
-					all.Go(func() { _, errs[i] = proposeEach(ctx, m, word) })
-				}
-				all.Wait()
-				return nil, errors.Join(errs...)
-			}).config()
-			cfg.ExactRetries = exact
-			g := newGroup(t)
-			g.start("a", cfg)
-			send := g.attempts("a")
-			for range 2 {
-				if _, err := send("1 a=10 1 b=100 1000 a=10"); err != nil || g.read("a") != 1112 {
-					t.Errorf("exact %t: %v, with a total of %d", exact, err, g.read("a"))
-				}
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t)
+		g.start("a", handler(func(ctx context.Context, m *host.Member, r string) ([]byte, error) {
+			words := strings.Fields(r)
+			errs := make([]error, len(words))
+			var all sync.WaitGroup
+			for i, word := range words {
+				all.Go(func() { _, errs[i] = proposeEach(ctx, m, word) })
 			}
-		})
-	}
+			all.Wait()
+			return nil, errors.Join(errs...)
+		}).config())
+		send := g.attempts("a")
+		for range 2 {
+			if _, err := send("1 a=10 1 b=100 1000 a=10"); err != nil || g.read("a") != 1112 {
+				t.Errorf("%v, with a total of %d", err, g.read("a"))
+			}
+		}
+	})
 }
 
 func TestNameIsAddedUnderAnIdempotencyKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGroup(t)
-		a := g.start("a", host.Config{Bootstrap: true, ExactRetries: true})
+		a := g.start("a", host.Config{Bootstrap: true})
 		for _, request := range []string{"1", "a=1", "a=10", "1"} {
 			_, err := proposeEach(host.WithIdempotencyKey(within(t), "k"), a, request)
 			if (err != nil) != (request == "a=10") || g.read("a") != 1 {
@@ -222,15 +202,6 @@ func TestNameIsAddedUnderAnIdempotencyKey(t *testing.T) {
 			}
 		}
 	})
-}
-
-// TestCallSiteIsTheSameInEachBuild fails if the site depends on addresses or on other functions.
-func TestCallSiteIsTheSameInEachBuild(t *testing.T) {
-	site := make(chan uint64)
-	go func() { site <- host.CallSite() }()
-	if got := <-site; got != 0x3d238000 {
-		t.Errorf("the site is %#x", got)
-	}
 }
 
 func TestRetryAcrossAnUpgrade(t *testing.T) {

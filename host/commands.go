@@ -91,7 +91,7 @@ func (m *Member) termOf(ctx context.Context) replica.Term {
 
 // stamp appends the prefix of an application command to b, if the group's feature level has one.
 func (m *Member) stamp(ctx context.Context, b []byte) ([]byte, error) {
-	r, err := m.await(ctx)
+	r, err := m.awaitGroup(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +127,7 @@ func (m *Member) propose(
 
 // replicate returns the state machine's reply to a command, or the reason why there is none.
 func (m *Member) replicate(ctx context.Context, framed []byte) (*session.Reply, error) {
-	r, err := m.await(ctx)
+	r, err := m.awaitGroup(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -164,6 +164,9 @@ func resultOf(answer *session.Reply, err error, numbered bool) ([]byte, Index, e
 // was acknowledged before the call. An in-memory state is locked against changes while read runs,
 // so read should return quickly, and must not call Propose, Read, ReadStale or Query. If read
 // panics, the panic is logged and Read returns a *Rejected with codes.Internal.
+//
+// Read waits for a quorum as Propose does. ctx does not interrupt the wait for an Apply or Snapshot
+// that has locked an in-memory state.
 func (m *Member) Read(ctx context.Context, read func()) (err error) {
 	defer m.panics.contain(ctx, "read callback", &err)
 	err = m.readBarrier(ctx)
@@ -182,8 +185,7 @@ func (m *Member) Read(ctx context.Context, read func()) (err error) {
 
 // readBarrier waits until the local state includes every acknowledged write and may be served.
 func (m *Member) readBarrier(ctx context.Context) error {
-	session.RecordRead(ctx)
-	r, err := m.await(ctx)
+	r, err := m.awaitGroup(ctx)
 	if err != nil {
 		return err
 	}
@@ -197,12 +199,12 @@ func (m *Member) readBarrier(ctx context.Context) error {
 //
 // After a restart, it first waits for the replay of the member's own Raft log, which needs no
 // quorum. The state is then no older than before the restart, except for the entries that
-// Status().Unconfirmed counts.
+// Status().Unconfirmed counts. If the replay waits for a mutex for 10 s, the caller may hold that
+// mutex, so ReadStale returns 0 without calling read.
 func (m *Member) ReadStale(read func()) Index {
 	if m.replicaOrNil() == nil || m.awaitReplay() != nil {
 		return 0
 	}
-	session.RecordUntracedRead()
 	var at Index
 	m.state.Read(func() {
 		if m.state.Host().CheckServing() == nil {

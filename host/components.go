@@ -55,8 +55,8 @@ func (m *Member) createComponents() {
 		Replicated: func() time.Time { return m.state.Host().Time() },
 	})
 	m.availability = availability.NewMonitor(m.ctx, availability.Config{
-		StallTimeout: m.cfg.stallTimeout(), Health: m.health,
-		ApplySteps: func() uint64 { return m.state.Watchdog().Steps() },
+		StallTimeout: m.cfg.stallTimeout(),
+		ApplySteps:   func() uint64 { return m.state.Watchdog().Steps() },
 	})
 	m.metrics = newMetrics(m)
 	m.panics = panicGuard{member: m.cfg.ID, count: m.metrics.panics, log: m.cfg.Logger}
@@ -66,7 +66,7 @@ func (m *Member) createComponents() {
 // stops a member that has diverged earlier.
 func (m *Member) createGroupComponents() error {
 	m.divergence = divergence.NewMonitor(divergence.Config{
-		Self: m.id, Skip: m.cfg.SkipDivergenceCheck, Stop: m.cfg.StopOnDivergence,
+		Self: m.id, Skip: m.cfg.SkipDivergenceCheck,
 		FS: m.cfg.FS, Dir: m.dir.Path(), State: m.state.Host(), Position: m.state.Position,
 		IsLeader: m.IsLeader, Changed: m.Changed, Propose: m.proposeOwn, Logger: m.cfg.Logger,
 	})

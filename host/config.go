@@ -41,6 +41,13 @@ type Config struct {
 	// Listen is the listen address, if it differs from Address. For example, ":50051" listens on
 	// all interfaces.
 	Listen string
+	// ClientListen, if set, is a second listen address for the application's clients. Services and
+	// HTTPHandlers are then served only there, and replication, administration, backups and metrics
+	// only at Address. Clients must list these addresses, because they cannot discover them.
+	ClientListen string
+	// MonitoringListen, if set, is an address at which Member.Monitoring is served without TLS, for
+	// probes and scrapers that have no certificate.
+	MonitoringListen string
 	// DataDir contains one subdirectory for each member, named after its ID. It is created if
 	// necessary. Open resolves relative paths, here and in TLS, so a later change of the working
 	// directory has no effect.
@@ -48,7 +55,7 @@ type Config struct {
 	// Bootstrap makes this the first member of a new group. It is ignored if the member already has
 	// a group. However, a member that has lost its data directory bootstraps a second group, and
 	// stops with ErrSecondGroup only when a member of the old group contacts it. BootstrapExpect
-	// does not have this risk.
+	// does not have this risk. Neither creates a group while Archive has the backup of another.
 	Bootstrap bool
 	// BootstrapExpect lets all members use the same configuration on every start, except for ID and
 	// Address. Set it to the initial number of voters, and list all members in Join. A member
@@ -80,27 +87,10 @@ type Config struct {
 	// without it to complete an upgrade. A new group starts at the versions of its first program,
 	// also with HoldUpgrade. Feature level 0 is not held, because its commands have no time.
 	HoldUpgrade bool
-	// StopOnDivergence makes this member stop serving if the comparison described at ErrDiverged
-	// fails. By default it only reports the mismatch; see Member.Divergence. Set it if results and
-	// stored values have a deterministic encoding.
-	StopOnDivergence bool
-	// SkipDivergenceCheck exempts this member from that comparison. Set it on a learner that
-	// deliberately runs a different state machine, or on all members if equivalent results or
-	// values can have different encodings.
+	// SkipDivergenceCheck exempts this member from the comparison described at ErrDiverged. Set it
+	// on a learner that deliberately runs a different state machine, or on all members if
+	// equivalent results or values can have different encodings, as with gob.
 	SkipDivergenceCheck bool
-	// ExactRetries applies the rule at ErrCommandMismatch without exceptions, so that from feature
-	// level 3 no retry skips or repeats a command. Set it, and name each command that has a
-	// timestamp or a random ID. The unnamed commands of one call are then proposed one at a time.
-	//
-	// By default, a member makes the assumptions that programs of earlier releases depend on:
-	//   - A command with new bytes is the earlier one if both have the same position and call
-	//     stack, and the handler has not read the state. ReadStale and Disk.View count as reads by
-	//     all running handlers.
-	//   - An unnamed command is not an earlier named one with other bytes, unless that one was
-	//     proposed with ExactRetries.
-	//   - Unnamed commands that differ in both bytes and position are different commands.
-	//   - Under an idempotency key, a named and an unnamed command are different commands.
-	ExactRetries bool
 	// Archive, if set, enables continuous backup of every command. All members of a group must use
 	// the same location, and no other group may use it. Only the Store field is required: use
 	// archive.OpenDirectory, or Open in package replica/archive/place for S3. Recall restores the
@@ -129,16 +119,13 @@ type Config struct {
 	ForceNewCluster bool
 	// RestoreSnapshot is the path of a file written by Member.Backup. The member restores it into
 	// its empty data directory and bootstraps a new group, regardless of Bootstrap and Join. Set it
-	// on one member only. It is ignored on later starts of the restored member.
+	// on one member only. The restored member can restart with the same backup set. Open fails if
+	// it is another one, or if the directory has other data.
 	RestoreSnapshot string
 	// RestoreArchive is like RestoreSnapshot, but restores the state at RestorePoint from an
 	// archive. The zero RestorePoint selects the latest state.
 	RestoreArchive archive.Store
 	RestorePoint   archive.Point
-	// StrictRestore makes Open fail if it would ignore RestoreSnapshot or RestoreArchive because
-	// the member was already restored, possibly from another backup. The restore option must then
-	// be removed before the next start.
-	StrictRestore bool
 
 	// Services registers the application's gRPC services. Their handlers propose and read through
 	// m, which blocks until the member has a group. Any member can receive a call. A handler that
@@ -146,8 +133,8 @@ type Config struct {
 	// reflection service; the member still reports its own health names, such as LeaderHealth.
 	Services func(m *Member, r grpc.ServiceRegistrar)
 	// HTTPHandlers registers the application's HTTP/1.1 handlers on the member's port, next to
-	// /metrics. The pattern "GET /metrics" replaces the member's handler; to serve both kinds of
-	// metrics, use Member.Metrics instead.
+	// Member.Monitoring. Any pattern that matches /readyz replaces the member's handler, and so
+	// does "GET /metrics"; to serve both kinds of metrics, use Member.Metrics instead.
 	//
 	// Authorize does not apply to the handlers; Request.TLS has the client's certificate.
 	// A handler that panics has its connection closed. See WithIdempotencyKey for exactly-once
@@ -177,18 +164,22 @@ type Config struct {
 	// TLS configures TLS for the port and for connections to other members. If it is empty,
 	// connections are not encrypted.
 	TLS TLS
-	// Authorize, if set, is called for each RPC of the built-in services (RaftAdmin,
-	// kvorum.host.v1.Host and kvorum.host.v1.Backup), except Hello and Invite, which members need
-	// to find each other. method
-	// is a full method name such as /RaftAdmin/AddVoter. A non-nil error is returned to the client.
-	// Without Authorize, any client that can reach the port has full access.
+	// ClientTLS configures TLS for ClientListen. If it is nil, TLS applies there too. If it is
+	// empty, those connections are not encrypted.
+	ClientTLS *TLS
+	// Authorize, if set, decides each RPC of the built-in services (RaftAdmin, kvorum.host.v1.Host
+	// and kvorum.host.v1.Backup), except Hello and Invite, which members need to find each other.
+	// method is a full method name such as /RaftAdmin/AddVoter. A non-nil error is returned to the
+	// client. Package hostclient needs the methods Members and OpenSession.
+	//
+	// Without Authorize, a program that registers a service or has HTTPHandlers rejects raw
+	// commands and queries: Host/Propose, Host/Query and RaftAdmin/ApplyLog. With TLS.PeerCNs, a
+	// member's certificate permits everything, and is required for RaftAdmin and backups. Without
+	// TLS.PeerCNs, any caller that can connect to Address can administer and join the group.
 	Authorize func(ctx context.Context, method string) error
 	// ServeBackups opens the stream kvorum.host.v1.Backup/Save, which returns the whole state to
 	// "kvorum snapshot save". Authorize and stream interceptors apply to it; unary interceptors
-	// do not. Without ServeBackups, the stream serves only callers that Authorize or a stream
-	// interceptor permits by name, or that could obtain the state anyway by adding a learner. To
-	// find that out, Authorize and the interceptors receive calls that are not executed, some of
-	// them with invalid credentials.
+	// do not.
 	ServeBackups bool
 	// ServerOptions are passed to the gRPC server. Add interceptors with grpc.ChainUnaryInterceptor
 	// and grpc.ChainStreamInterceptor.
@@ -210,11 +201,12 @@ type Config struct {
 	// never changes the settings of the garbage collector.
 	MemoryBudgetBytes int64
 
-	// FS, Listener and Dial replace the disk and the network in tests. The member closes the
-	// listener, even if Open fails.
-	FS       vfs.FS
-	Listener net.Listener
-	Dial     func(ctx context.Context, address string) (net.Conn, error)
+	// FS, the listeners and Dial replace the disk and the network in tests. The member closes the
+	// listeners, even if Open fails.
+	FS             vfs.FS
+	Listener       net.Listener
+	ClientListener net.Listener
+	Dial           func(ctx context.Context, address string) (net.Conn, error)
 	// LookupHost resolves the names in Join. The default is the system's resolver, unless Dial is
 	// set: the names are then passed to Dial unresolved.
 	LookupHost func(ctx context.Context, host string) ([]string, error)
@@ -235,9 +227,18 @@ type TLS struct {
 	// AllowedCNs restricts client certificates to these common names. If nil, any name is allowed.
 	AllowedCNs []string
 	// PeerCNs lists the common names of the members' certificates. Only these can replicate, join
-	// the group or be added to it. If it is empty, any client certificate can act as a member. It
-	// requires TrustedCAFile. If AllowedCNs is set, it must include these names.
+	// the group or be added to it. If it is empty, any trusted certificate can act as a member, so
+	// Config.Authorize with TrustedCAFile requires it. It requires TrustedCAFile. If AllowedCNs is
+	// set, it must include these names.
 	PeerCNs []string
+}
+
+// resolved returns t with absolute paths.
+func (t TLS) resolved() TLS {
+	for _, file := range []*string{&t.CertFile, &t.KeyFile, &t.TrustedCAFile, &t.CRLFile} {
+		*file = disk.Resolve(*file)
+	}
+	return t
 }
 
 func (t TLS) options(log *slog.Logger) tlsconfig.Options {
@@ -332,10 +333,9 @@ func (c Config) withDefaults() Config {
 		c.FS = vfs.Default
 	}
 	c.DataDir = disk.ResolveIn(c.FS, c.DataDir)
-	for _, file := range []*string{
-		&c.TLS.CertFile, &c.TLS.KeyFile, &c.TLS.TrustedCAFile, &c.TLS.CRLFile,
-	} {
-		*file = disk.Resolve(*file)
+	c.TLS = c.TLS.resolved()
+	if c.ClientTLS != nil {
+		c.ClientTLS = new(c.ClientTLS.resolved())
 	}
 	c.FS = withCloneSafeLocks(c.FS)
 	if c.Dial == nil && c.LookupHost == nil {
@@ -392,7 +392,7 @@ func (c Config) validate() error {
 			"--bootstrap-expect on all members")
 	}
 	return cmp.Or(c.validateBudget(), c.validateExpect(), c.validateOrigins(),
-		c.TLS.validatePeers(), c.validateReplica())
+		c.validateTLS(), c.validateReplica())
 }
 
 // maxExpectedMembers limits Config.BootstrapExpect.

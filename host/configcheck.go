@@ -36,23 +36,56 @@ func (c Config) validateReplica() error {
 	return nil
 }
 
+// validateTLS rejects security settings that would protect less than they appear to.
+func (c Config) validateTLS() error {
+	if c.Authorize != nil && c.TLS.TrustedCAFile != "" && len(c.TLS.PeerCNs) == 0 {
+		return errors.New("host: any trusted certificate could act as a member and bypass " +
+			"Config.Authorize: list the common names of the members' certificates in TLS.PeerCNs")
+	}
+	if err := cmp.Or(c.TLS.validateCertificate(), c.TLS.validatePeers()); err != nil {
+		return err
+	}
+	switch {
+	case c.ClientTLS == nil:
+		return nil
+	case !c.hasClientPort():
+		return errors.New("host: Config.ClientTLS applies only to the clients' own port: set " +
+			"Config.ClientListen")
+	case len(c.ClientTLS.PeerCNs) > 0:
+		return errors.New("host: members do not use the clients' port: move PeerCNs from " +
+			"Config.ClientTLS to Config.TLS")
+	}
+	if err := c.ClientTLS.validateCertificate(); err != nil {
+		return fmt.Errorf("host: Config.ClientTLS: %w", err)
+	}
+	return nil
+}
+
+// validateCertificate rejects restrictions on a port that has no TLS, and so admits every client.
+func (t TLS) validateCertificate() error {
+	const remedy = ", but this member has no certificate: set --cert-file and --key-file"
+	switch {
+	case t.CertFile != "" || t.KeyFile != "":
+	case t.TrustedCAFile != "":
+		return errors.New("a trusted CA is set" + remedy)
+	case len(t.AllowedCNs) > 0:
+		return errors.New("allowed common names are set" + remedy)
+	case t.CRLFile != "":
+		return errors.New("a certificate revocation list is set" + remedy)
+	}
+	return nil
+}
+
 // logIgnoredSettings warns about settings that others make ineffective. A member works despite
 // them, so they are not errors.
 func (c *Config) logIgnoredSettings() {
-	hasTLS := c.TLS.CertFile != "" || c.TLS.KeyFile != ""
 	hasArchive := c.Archive != nil
 	for _, rule := range []struct {
 		ignored         bool
 		setting, reason string
 	}{
-		{!hasTLS && len(c.TLS.AllowedCNs) > 0, "TLS.AllowedCNs",
-			"without a certificate, every client is admitted"},
-		{!hasTLS && c.TLS.CRLFile != "", "TLS.CRLFile",
-			"without a certificate, every client is admitted"},
 		{c.Learner && len(c.Join) == 0, "Learner",
 			"it requires Join; otherwise, use Member.AddLearner"},
-		{c.StopOnDivergence && c.SkipDivergenceCheck, "StopOnDivergence",
-			"SkipDivergenceCheck turns the comparison off"},
 		{c.Records && !hasArchive, "Records", "without Archive, no backup is written"},
 		{(c.RestoreTestState != nil || c.RestoreTestInterval > 0) && !hasArchive,
 			"RestoreTestState and RestoreTestInterval", "they require Archive"},

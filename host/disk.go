@@ -5,7 +5,6 @@ import (
 	"errors"
 	"sync/atomic"
 
-	"github.com/kvorum/kvorum/host/internal/session"
 	"github.com/kvorum/kvorum/host/internal/storage"
 )
 
@@ -39,11 +38,6 @@ type Disk struct {
 // Member.ReadStale, so the apply function should not call View. View returns the error from read,
 // joined with any disk error.
 func (d *Disk) View(read func(*Reader) error) error {
-	session.RecordUntracedRead()
-	return d.view(read)
-}
-
-func (d *Disk) view(read func(*Reader) error) error {
 	m := d.m.Load()
 	if m == nil {
 		return errors.New("the state machine is not open: its member has no group yet")
@@ -93,7 +87,7 @@ func (d *Disk) query(_ storage.Machine, q []byte) (answer []byte, err error) {
 	if d.Query == nil {
 		return nil, errNoQueries
 	}
-	err = d.view(func(r *Reader) (err error) {
+	err = d.View(func(r *Reader) (err error) {
 		answer, err = d.Query(r, q)
 		return err
 	})

@@ -6,10 +6,9 @@ import "github.com/kvorum/kvorum/host/internal/hoststate"
 // Members compare a hash of each command's result, of whether it was rejected, and of the writes to
 // its Batch. Error messages are not compared. See also StateHasher and Config.SkipDivergenceCheck.
 //
-// By default, a mismatch is only reported; see Member.Divergence. With Config.StopOnDivergence, a
-// member that differs from a majority of the voters stops with this error, also after a restart.
-// While the voters differ and no majority agrees, such members keep replicating and accept
-// membership changes, but Propose, Read and Query return this error.
+// A member that differs from a majority of the voters stops with this error, also after a restart.
+// While the voters differ and no majority agrees, they keep replicating and accept membership
+// changes, but Propose, Read and Query return this error.
 var ErrDiverged = hoststate.ErrDiverged
 
 // StateHasher is an optional interface for a StateMachine. The host cannot see what Apply changes
@@ -24,9 +23,9 @@ type StateHasher interface {
 	StateHash(version uint64) uint64
 }
 
-// Divergence returns an error that wraps ErrDiverged if this member's results or writes have
-// differed from those of other voters since it started, and nil otherwise. Within about a second,
-// the error names the first command that differed, if a peer still has a record of it.
+// Divergence returns an error that wraps ErrDiverged if this member's results or writes differ
+// from those of other voters, and nil otherwise. The error names the first command that differed,
+// if a peer still has a record of it.
 func (m *Member) Divergence() error {
 	if m.replicaOrNil() == nil {
 		return nil

@@ -6,7 +6,6 @@ import (
 	"hash/crc64"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -153,51 +152,18 @@ func TestReturningVoterDecidesDivergence(t *testing.T) {
 	})
 }
 
-func (g *journals) wantReport(name, text string) {
-	g.t.Helper()
-	err := g.members[name].Divergence()
-	if (err == nil) != (text == "") || !strings.Contains(fmt.Sprint(err), text) {
-		g.t.Fatalf("%s reports %v, want %q", name, err, text)
-	}
-}
-
-func TestDivergenceIsOnlyReportedByDefault(t *testing.T) {
-	t.Parallel()
-	for name, suffixes := range map[string][]string{
-		"minority": {"", "", "?"}, "no majority": {"a", "b", "?"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			eachJournalKind(t, func(t *testing.T, g *journals) {
-				g.reportOnly = true
-				for i, name := range []string{"a", "b", "c"} {
-					g.runAll(faulty(suffixes[i]), name)
-				}
-				for _, command := range []string{"before", "x", "after"} {
-					g.propose("a", command)
-				}
-				g.settle()
-				g.wantReport("c", `(1 bytes, starting with "x")`)
-				if suffixes[0] == "" {
-					g.wantReport("a", "")
-				}
-				g.propose("c", "more")
-				g.wantText("before;x?;after;more;", "c")
-			})
-		})
-	}
-}
-
 func TestMemberThatStoppedOnDivergenceCanReturn(t *testing.T) {
 	eachJournalKind(t, func(t *testing.T, g *journals) {
 		g.runAll(journal{}, "a", "b")
 		g.runAll(faulty("?"), "c")
 		g.propose("a", "x")
 		g.wantStopped("c", host.ErrDiverged, `starting with "x"`)
-		g.reportOnly = true
-		g.runAll(faulty("?"), "c")
+		if g.members["c"].Divergence() == nil || g.members["a"].Divergence() != nil {
+			t.Error("only c must report the divergence")
+		}
+		g.run("c", faulty("?"), host.Config{SkipDivergenceCheck: true})
 		g.propose("c", "y")
 		g.wantText("x?;y;", "c")
-		g.wantReport("c", "divergence detected")
 	})
 }
 

@@ -106,7 +106,7 @@ type engines struct {
 func (g engines) open(name string, e host.Engine, cfg host.Config) (*host.Member, error) {
 	cfg = g.network.Config(name, cfg)
 	cfg.State, cfg.FS, cfg.DataDir, cfg.Logger = host.OnEngine(e), nil, g.dir, g.logger(name)
-	cfg.TickInterval, cfg.StopOnDivergence = 0, true
+	cfg.TickInterval = 0
 	m, err := host.Open(cfg)
 	if err != nil {
 		return nil, err

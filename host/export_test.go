@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/host/internal/hoststate"
-	"github.com/kvorum/kvorum/host/internal/session"
 )
 
 // SkewClock shifts the member's system clock.
@@ -25,6 +24,3 @@ func AtLevel(level uint64, cfg Config) Config {
 	cfg.test.missingLevels = hoststate.FeatureLevel - level
 	return cfg
 }
-
-// CallSite is session.CallSite.
-var CallSite = session.CallSite

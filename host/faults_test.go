@@ -123,7 +123,7 @@ func TestSlowCommandKeepsTheLeader(t *testing.T) {
 // The client can still reach the leader that has lost its followers, and waits in a handler there.
 func TestClientLeavesAPartitionedLeader(t *testing.T) {
 	inBubble(t, func(t *testing.T, g *hookedGroup) {
-		g.startAll(host.Config{Services: serveHandler(
+		g.startAll(host.Config{Authorize: permitAll, Services: serveHandler(
 			func(ctx context.Context, m *host.Member) error {
 				if m.Name() != "a" {
 					return nil
@@ -145,7 +145,7 @@ func TestClientLeavesAPartitionedLeader(t *testing.T) {
 func TestClientThatReachesOnlyFollowers(t *testing.T) {
 	inBubble(t, func(t *testing.T, g *hookedGroup) {
 		served := make(chan string, 1)
-		g.startAll(host.Config{Services: serveHandler(
+		g.startAll(host.Config{Authorize: permitAll, Services: serveHandler(
 			func(_ context.Context, m *host.Member) error {
 				served <- m.Name()
 				return nil
@@ -211,7 +211,7 @@ func TestClientWithoutAQuorumTimesOut(t *testing.T) {
 func TestPanicFailsOnlyItsQuery(t *testing.T) {
 	eachHookedKind(t, func(t *testing.T, g *hookedGroup) {
 		fail := func() { panic("faulty query") }
-		a := g.start("a", host.Config{Bootstrap: true, Services: serveHandler(
+		a := g.start("a", host.Config{Bootstrap: true, Authorize: permitAll, Services: serveHandler(
 			func(_ context.Context, m *host.Member) error {
 				m.ReadStale(fail)
 				return nil

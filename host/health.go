@@ -11,11 +11,11 @@ import (
 
 // registerHealth registers the member's health service, unless the application has registered its
 // own. Clients and peers depend on names such as LeaderHealth, so interceptors then serve those.
-func (d *servers) registerHealth(own *health.Server) {
-	if _, found := d.grpc.GetServiceInfo()[healthpb.Health_ServiceDesc.ServiceName]; found {
+func (d *servers) registerHealth(s *grpc.Server, own *health.Server) {
+	if _, found := s.GetServiceInfo()[healthpb.Health_ServiceDesc.ServiceName]; found {
 		d.displacedHealth = own
 	} else {
-		healthpb.RegisterHealthServer(d.grpc, own)
+		healthpb.RegisterHealthServer(s, own)
 	}
 }
 

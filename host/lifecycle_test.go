@@ -286,7 +286,7 @@ func TestCustomMetrics(t *testing.T) {
 		g.wantMetric("a", "app_name 97")
 		g.wantMetric("b", "app_name 98")
 		g.wantMetric("a", "kvorum_host_is_leader 1")
-		g.wantMetric("b", "kvorum_host_feature_level 3")
+		g.wantMetric("b", "kvorum_host_feature_level 4")
 	})
 }
 

@@ -108,8 +108,8 @@ type Member struct {
 // member has joined a group and caught up.
 func Open(cfg Config) (_ *Member, err error) {
 	defer func() {
-		if err != nil && cfg.Listener != nil {
-			_ = cfg.Listener.Close()
+		if err != nil {
+			cfg.closeListeners()
 		}
 	}()
 	cfg = cfg.withDefaults()

@@ -67,7 +67,8 @@ func publicPeers(all []hoststate.Peer) []Peer {
 
 // Add adds the member that is running at address, and waits until it is a voter. If a member with
 // that name has lost its data directory, the new one replaces it. Add can be called on any member
-// and is safe to retry.
+// and is safe to retry. It waits for the new member until ctx is done, and for a quorum as Propose
+// does. So do the other membership changes.
 func (m *Member) Add(ctx context.Context, name, address string) error {
 	id, err := m.add(ctx, 0, name, address, true)
 	if err != nil {
@@ -89,7 +90,7 @@ func (m *Member) add(
 	if err := hoststate.CheckAddress(address); err != nil {
 		return 0, hoststate.BadChange("%w", err)
 	}
-	if _, err := m.await(ctx); err != nil {
+	if _, err := m.awaitGroup(ctx); err != nil {
 		return 0, err
 	}
 	return m.membership.Add(ctx, ifIndex, name, address, vote)
@@ -97,7 +98,7 @@ func (m *Member) add(
 
 // Promote promotes a learner once it has caught up, and waits until it is a voter.
 func (m *Member) Promote(ctx context.Context, name string) error {
-	if _, err := m.await(ctx); err != nil {
+	if _, err := m.awaitGroup(ctx); err != nil {
 		return err
 	}
 	return m.membership.Promote(ctx, name)
@@ -105,7 +106,7 @@ func (m *Member) Promote(ctx context.Context, name string) error {
 
 // Demote turns a voter into a learner. It can fail with ErrUnhealthy.
 func (m *Member) Demote(ctx context.Context, name string) error {
-	if _, err := m.await(ctx); err != nil {
+	if _, err := m.awaitGroup(ctx); err != nil {
 		return err
 	}
 	return m.membership.Demote(ctx, name)
@@ -113,7 +114,7 @@ func (m *Member) Demote(ctx context.Context, name string) error {
 
 // Remove removes a member, which then stops with ErrRemoved. It can fail with ErrUnhealthy.
 func (m *Member) Remove(ctx context.Context, name string) error {
-	if _, err := m.await(ctx); err != nil {
+	if _, err := m.awaitGroup(ctx); err != nil {
 		return err
 	}
 	return m.membership.Remove(ctx, name)
@@ -123,7 +124,7 @@ func (m *Member) Remove(ctx context.Context, name string) error {
 // name is empty, and waits for the transfer to complete. Only the leader accepts an empty name. The
 // transfer is retried until ctx is done. It can be called with the context of Config.WhileLeader.
 func (m *Member) TransferLeadership(ctx context.Context, name string) error {
-	if _, err := m.await(ctx); err != nil {
+	if _, err := m.awaitGroup(ctx); err != nil {
 		return err
 	}
 	err := m.membership.TransferLeadership(ctx, name)

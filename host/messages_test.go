@@ -39,6 +39,7 @@ func TestArchiveOfAnotherGroup(t *testing.T) {
 		t.Fatal(err)
 	}
 	g.network.Wipe("a")
+	_ = g.start("a", host.Config{Bootstrap: true}).Close() // it could not bootstrap with the archive
 	m = g.start("a", cfg)
 	if err := m.WaitReady(ctx); err != nil {
 		t.Fatal(err)

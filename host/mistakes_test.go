@@ -113,10 +113,7 @@ func TestOpenRejectsSettingsThatWouldFailLater(t *testing.T) {
 
 func TestIgnoredSettingsAreLogged(t *testing.T) {
 	for setting, cfg := range map[string]host.Config{
-		"TLS.AllowedCNs":    {TLS: host.TLS{AllowedCNs: []string{"a"}}},
-		"TLS.CRLFile":       {TLS: host.TLS{CRLFile: "crl"}},
 		"Learner":           {Learner: true},
-		"StopOnDivergence":  {StopOnDivergence: true, SkipDivergenceCheck: true},
 		"Records":           {Records: true},
 		`"RestoreTestState`: {RestoreTestInterval: time.Hour},
 	} {

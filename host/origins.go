@@ -36,7 +36,8 @@ func allowOrigins(origins []string, next http.Handler) http.Handler {
 			return
 		}
 		header.Set("Access-Control-Allow-Origin", page)
-		if !slices.Contains(origins, netutil.AnyOrigin) { // any site could otherwise act as its visitor
+		// With credentials, any site could act as its visitor.
+		if !slices.Contains(origins, netutil.AnyOrigin) {
 			header.Set("Access-Control-Allow-Credentials", "true")
 		}
 		method := r.Header.Get("Access-Control-Request-Method")

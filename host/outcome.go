@@ -36,8 +36,7 @@ func recordEffect(ctx context.Context, err error) {
 }
 
 // reportOutcome is the interceptor that reports in the trailer whether a call had an effect. It
-// also fits the error into the trailer, because a further interceptor would change
-// session.CallSite.
+// also fits the error into the trailer.
 func (d *servers) reportOutcome(
 	ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
 ) (any, error) {

@@ -8,12 +8,9 @@ import (
 	"net"
 	"slices"
 
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
-	"google.golang.org/grpc/status"
 
-	"github.com/kvorum/kvorum/host/hostpb"
 	"github.com/kvorum/kvorum/internal/api/portmux"
 )
 
@@ -64,20 +61,13 @@ func (t TLS) requirePeer(client func() *tls.Config) func() *tls.Config {
 	}
 }
 
-// checkCaller applies checkPeer to the calls that only members make.
-func (t TLS) checkCaller(ctx context.Context, method string) error {
-	if len(t.PeerCNs) == 0 ||
-		method != hostpb.Host_Join_FullMethodName && method != hostpb.Host_Invite_FullMethodName {
-		return nil
-	}
+// checkCaller applies checkPeer to the caller of an RPC.
+func (t TLS) checkCaller(ctx context.Context) error {
 	var info credentials.TLSInfo
 	if caller, ok := peer.FromContext(ctx); ok {
 		info, _ = caller.AuthInfo.(credentials.TLSInfo)
 	}
-	if err := t.checkPeer(info.State); err != nil {
-		return status.Error(codes.PermissionDenied, err.Error())
-	}
-	return nil
+	return t.checkPeer(info.State)
 }
 
 // peerListener returns the listener for Raft connections.

@@ -2,13 +2,14 @@ package host
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
-	"log/slog"
 	"os"
 	"path"
 	"path/filepath"
 	"runtime/debug"
 	"strings"
+	"syscall"
 )
 
 // programSuffix follows the member's ID in the name of the file, in DataDir, that names the program
@@ -25,16 +26,15 @@ func runningProgram() string {
 }
 
 // openAs opens a member, and records the program beside its data. All programs have the same
-// default DataDir, so one can find the commands of another. That is only a warning, because the
-// program may have been renamed.
+// default DataDir, so one could otherwise apply the commands of another.
 func openAs(program string, cfg Config) (*Member, error) {
 	if program == "" || cfg.FS != nil {
 		return Open(cfg)
 	}
 	data := filepath.Join(cfg.withDefaults().DataDir, cfg.ID)
-	if writer := recordedProgram(cfg.Logger, data); writer != "" && writer != program {
-		cfg.Logger.Warn("another program has written this member's data; unless it was only "+
-			"renamed, stop and use another data directory", "directory", data, "program", writer)
+	if err := checkProgram(program, data); err != nil {
+		cfg.closeListeners()
+		return nil, err
 	}
 	m, err := Open(cfg)
 	if err != nil {
@@ -46,17 +46,21 @@ func openAs(program string, cfg Config) (*Member, error) {
 	return m, nil
 }
 
-// recordedProgram returns the program that has written a member's directory, or "" if there is no
-// such directory or no record.
-func recordedProgram(log *slog.Logger, data string) string {
-	_, statErr := os.Stat(data)
-	text, readErr := os.ReadFile(data + programSuffix)
-	err := errors.Join(statErr, readErr)
+// checkProgram fails if a member's directory exists, and its record names another program.
+func checkProgram(program, data string) error {
+	record := data + programSuffix
+	text, err := os.ReadFile(record)
 	if err == nil {
-		return strings.TrimSpace(string(text))
+		_, err = os.Stat(data)
 	}
-	if !errors.Is(err, fs.ErrNotExist) {
-		log.Warn("failed to check which program has written the data", "error", err)
+	switch writer := strings.TrimSpace(string(text)); {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR): // Open reports the latter
+		return nil
+	case err != nil:
+		return fmt.Errorf("failed to check which program has written %s: %w", data, err)
+	case writer != "" && writer != program: // a crash can leave the record empty
+		return fmt.Errorf("%s has the data of another program, %s: choose another "+
+			"--raft_data_dir, or delete %s if the program was only renamed", data, writer, record)
 	}
-	return ""
+	return nil
 }

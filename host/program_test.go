@@ -5,59 +5,36 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
 	"google.golang.org/grpc/test/bufconn"
 )
 
-// sharedText is a log output that can be read while a member writes to it.
-type sharedText struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (s *sharedText) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.text.Write(p)
-}
-
-func (s *sharedText) contains(part string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return strings.Contains(s.text.String(), part)
-}
-
-func TestDataOfAnotherProgramIsReported(t *testing.T) {
+func TestDataOfAnotherProgramIsRejected(t *testing.T) {
 	dir := t.TempDir()
-	warns := func(program string) bool {
-		var log sharedText
+	open := func(program string, rejected bool) {
+		t.Helper()
 		m, err := openAs(program, Config{
 			ID: "a", DataDir: dir, Bootstrap: true, State: InMemory(&echo{}),
-			Listener: bufconn.Listen(1), Logger: slog.New(slog.NewTextHandler(&log, nil)),
+			Listener: bufconn.Listen(1), Logger: slog.New(slog.DiscardHandler),
 		})
-		if err != nil {
+		if err == nil {
+			err = m.Close()
+		}
+		if (err != nil) != rejected || (rejected && !strings.Contains(err.Error(), "a.program")) {
+			t.Fatalf("%s: %v", program, err)
+		}
+	}
+	remove := func(name string) {
+		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
 			t.Fatal(err)
 		}
-		if err := m.Close(); err != nil {
-			t.Fatal(err)
-		}
-		return log.contains("another program")
 	}
-	if warns("words") {
-		t.Error("a warning for a new directory")
-	}
-	if warns("words") {
-		t.Error("a warning for the program's own data")
-	}
-	if !warns("jobqueue") {
-		t.Error("no warning for the data of words")
-	}
-	if err := os.RemoveAll(filepath.Join(dir, "a")); err != nil {
-		t.Fatal(err)
-	}
-	if warns("orderbook") {
-		t.Error("a warning although the data was deleted")
-	}
+	open("words", false)
+	open("jobqueue", true)
+	open("words", false)
+	remove("a.program")
+	open("renamed", false)
+	remove("a")
+	open("orderbook", false)
 }

@@ -1,11 +1,15 @@
 package host
 
 import (
+	"context"
 	"errors"
+	"fmt"
+	"time"
 
 	"github.com/kvorum/kvorum/host/internal/hoststate"
 	"github.com/kvorum/kvorum/host/internal/recovery"
 	"github.com/kvorum/kvorum/host/internal/storage"
+	"github.com/kvorum/kvorum/replica/archive"
 )
 
 // ErrHasQuorum is returned by Open, wrapped, if Config.ForceNewCluster or a restore would split a
@@ -33,10 +37,9 @@ func (m *Member) prepareData() error {
 		Kind:      kindOf(c.State), Recalled: c.State.origin().recalled,
 		RestoreSnapshot: c.RestoreSnapshot, RestoreArchive: c.RestoreArchive,
 		RestorePoint: c.RestorePoint, ForceNewCluster: c.ForceNewCluster,
-		StrictRestore: c.StrictRestore,
-		Bootstrap:     c.Bootstrap, BootstrapExpect: c.BootstrapExpect,
-		StopOnDivergence: c.StopOnDivergence, SkipDivergenceCheck: c.SkipDivergenceCheck,
-		Witness: c.Witness, WitnessProvider: c.WitnessProvider,
+		Bootstrap: c.Bootstrap, BootstrapExpect: c.BootstrapExpect,
+		SkipDivergenceCheck: c.SkipDivergenceCheck,
+		Witness:             c.Witness, WitnessProvider: c.WitnessProvider,
 	}
 	if err := job.Validate(); err != nil {
 		return err
@@ -68,4 +71,29 @@ func (m *Member) checkLeftBehind(by MemberID) {
 			m.successor.Check(m.ctx, peer)
 		}
 	}()
+}
+
+// archiveCheckTimeout limits checkNoEarlierGroup.
+const archiveCheckTimeout = 30 * time.Second
+
+// checkNoEarlierGroup rejects a bootstrap if the archive shows that the group has existed. Its
+// volume may only be unmounted, and an empty group would acknowledge writes that then vanish.
+func (m *Member) checkNoEarlierGroup() error {
+	if m.cfg.Archive == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(m.ctx, archiveCheckTimeout)
+	defer cancel()
+	store := m.cfg.Archive.Store
+	empty, err := archive.IsEmpty(ctx, store)
+	if err != nil {
+		return fmt.Errorf("failed to check %s for the backup of an earlier group: %w: make the "+
+			"archive readable before you bootstrap a group", store, err)
+	}
+	if !empty {
+		return fmt.Errorf("%s is empty, but %s has the backup of an earlier group: mount the "+
+			"data volume, join that group, restore the archive on one member, or give a new group "+
+			"its own backup location", m.dir.Path(), store)
+	}
+	return nil
 }

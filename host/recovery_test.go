@@ -20,9 +20,6 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/host"
 	"github.com/kvorum/kvorum/host/hostpb"
@@ -295,9 +292,7 @@ func TestRestoreIsRejected(t *testing.T) {
 		d.mustOpen("a", restore)
 		d.add("a", 2)
 		d.crash("a")
-		d.wantError("a", host.Config{RestoreSnapshot: file, StrictRestore: true},
-			"holds a member's data")
-		d.mustOpen("a", host.Config{StrictRestore: true})
+		d.mustOpen("a", host.Config{})
 		d.must(os.Truncate(file, 100))
 		d.wantError("b", restore, "truncated")
 	})
@@ -415,75 +410,6 @@ func TestRandomDisasters(t *testing.T) {
 			d.mustOpen(names[0], host.Config{})
 		}
 	})
-}
-
-func TestBackupIsAuthorized(t *testing.T) {
-	authorize := func(permit func(method string) bool) func(context.Context, string) error {
-		return func(_ context.Context, method string) error {
-			if permit(method) {
-				return nil
-			}
-			return status.Error(codes.PermissionDenied, "no")
-		}
-	}
-	nothing := authorize(func(string) bool { return false })
-	allButAdmin := authorize(func(m string) bool { return !strings.HasPrefix(m, "/RaftAdmin/") })
-	onlyBackups := authorize(func(m string) bool { return m == hostpb.Backup_Save_FullMethodName })
-	intercept := func(check func(context.Context, string) error) []grpc.ServerOption {
-		return []grpc.ServerOption{grpc.UnaryInterceptor(func(
-			ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler,
-		) (any, error) {
-			method, _ := grpc.Method(ctx)
-			if err := check(ctx, method); err != nil {
-				return nil, err
-			}
-			return next(ctx, req)
-		})}
-	}
-	options := intercept(nothing)
-	harmless := []grpc.ServerOption{grpc.MaxRecvMsgSize(1 << 20), grpc.NumStreamWorkers(2)}
-	calls := 0
-	rateLimit := grpc.ChainStreamInterceptor(func(
-		srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler,
-	) error {
-		if calls++; calls%2 == 0 {
-			return errors.New("too many calls")
-		}
-		return next(srv, s)
-	})
-	fragile := grpc.StreamInterceptor(func(
-		srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler,
-	) error {
-		return next(srv.(hostpb.BackupServer), s) // panics for a trial call
-	})
-	for name, c := range map[string]struct {
-		cfg  host.Config
-		open bool
-	}{
-		"rate limit":        {host.Config{ServerOptions: append(options, rateLimit)}, false},
-		"fragile":           {host.Config{ServerOptions: append(options, fragile)}, false},
-		"no access control": {host.Config{}, true},
-		"other options":     {host.Config{ServerOptions: harmless}, true},
-		"interceptor":       {host.Config{ServerOptions: options}, false},
-		"admin interceptor": {host.Config{ServerOptions: intercept(allButAdmin)}, false},
-		"deny list":         {host.Config{Authorize: allButAdmin}, false},
-		"allow list":        {host.Config{Authorize: onlyBackups, ServerOptions: options}, true},
-		"opened":            {host.Config{ServeBackups: true, ServerOptions: options}, true},
-		"opened but denied": {host.Config{ServeBackups: true, Authorize: nothing}, false},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			d := disaster{newGroup(t)}
-			c.cfg.Bootstrap = true
-			d.start("a", c.cfg)
-			stream, err := hostpb.NewBackupClient(d.grpcConn("passthrough:///a:1")).Save(within(t),
-				&hostpb.SaveRequest{})
-			d.must(err)
-			_, err = stream.Recv()
-			if c.open && err != nil || !c.open && status.Code(err) != codes.PermissionDenied {
-				t.Errorf("%s: %v", name, err)
-			}
-		})
-	}
 }
 
 func TestEmptyArchiveKey(t *testing.T) {
@@ -619,4 +545,67 @@ func TestRecallOfADiskNeedsLittleMemory(t *testing.T) {
 		return nil
 	}))
 	d.must(state.Forget())
+}
+
+func TestRestoredMemberRejectsAnotherBackup(t *testing.T) {
+	runDisaster(t, func(t *testing.T, d disaster) {
+		store, err := archive.OpenDirectory(t.TempDir(), true)
+		d.must(err)
+		a := d.mustOpen("a", host.Config{Bootstrap: true, Archive: &archive.Config{Store: store}})
+		d.add("a", 1)
+		first := d.backup("a")
+		d.add("a", 2)
+		second, last := d.backup("a"), a.Applied()
+		d.must(a.Archive().Wait(within(t), last))
+		d.destroy("a")
+
+		d.mustOpen("a", host.Config{RestoreSnapshot: first})
+		d.add("a", 2)
+		d.closeMembers("a")
+		d.wantError("a", host.Config{RestoreSnapshot: second}, "another backup")
+		d.wantError("a", host.Config{RestoreSnapshot: second + ".missing"}, "another backup")
+		d.wantError("a", host.Config{RestoreArchive: store}, "another backup")
+		d.mustOpen("a", host.Config{RestoreSnapshot: first})
+		d.closeMembers("a")
+		d.must(os.Rename(second, first))
+		d.wantError("a", host.Config{RestoreSnapshot: first}, "another backup")
+		d.must(os.Remove(first))
+		d.mustOpen("a", host.Config{RestoreSnapshot: first})
+		d.add("a", 3)
+		d.destroy("a")
+
+		at := host.Config{RestoreArchive: store, RestorePoint: archive.Point{Index: last}}
+		for range 2 {
+			d.mustOpen("a", at)
+			d.closeMembers("a")
+		}
+		at.RestorePoint.Index--
+		d.wantError("a", at, "another backup")
+	})
+}
+
+func TestNoBootstrapBesideAnArchive(t *testing.T) {
+	runDisaster(t, func(t *testing.T, d disaster) {
+		store, err := archive.OpenDirectory(t.TempDir(), true)
+		d.must(err)
+		cfg := host.Config{Bootstrap: true, Archive: &archive.Config{Store: store}}
+		for n := range 2 { // a restart with data is harmless
+			a := d.mustOpen("a", cfg)
+			d.add("a", n+1)
+			d.must(a.Archive().Wait(within(t), a.Applied()))
+			d.closeMembers("a")
+		}
+		d.network.Wipe("a")
+		d.wantError("a", cfg, "has the backup of an earlier group")
+
+		var refused <-chan string
+		cfg.Bootstrap, cfg.BootstrapExpect, cfg.Join = false, 1, []string{"a:1"}
+		cfg.State = d.state("a")
+		cfg.Logger, refused = watchLog("has the backup of an earlier group")
+		founder := openMember(t, d.network.Config("a", cfg))
+		awaitRecord(t, refused)
+		if len(founder.Members()) > 0 {
+			t.Error("a founder has started an empty group")
+		}
+	})
 }

@@ -247,7 +247,7 @@ func (g *releasedGroup) sendCalls(round int) {
 	g.t.Helper()
 	ctx := metadata.AppendToOutgoingContext(within(g.t), hostpb.SessionKey,
 		fmt.Sprintf("%s/%d/0", g.session(), round))
-	resp, err := g.plain("a").Propose(ctx, &hostpb.ProposeRequest{Command: []byte("1 n=10 read 100")})
+	resp, err := g.plain("a").Propose(ctx, &hostpb.ProposeRequest{Command: []byte("1 n=10 100")})
 	if got, want := string(resp.GetResult()), fmt.Sprint(round*1111+111); got != want {
 		g.t.Fatalf("call %d returns %q, %v; want %s", round, got, err, want)
 	}

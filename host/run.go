@@ -21,8 +21,8 @@ var errForcedExit = errors.New("received a second signal; exiting without a grac
 // A shutdown waits for the state machine. If that hangs, a second signal makes Run return an error
 // immediately. The member is then not closed, and the process must exit.
 //
-// Run records the name of the main package in DataDir/ID.program, and logs a warning if it finds
-// the data of another program.
+// Run records the name of the main package in DataDir/ID.program, and fails if it finds the data of
+// another program.
 func Run(cfg Config) error {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)

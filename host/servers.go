@@ -7,8 +7,6 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"net/url"
-	"strings"
 	"sync"
 	"time"
 
@@ -40,80 +38,95 @@ const LeaderHealth = raftadmin.LeaderHealth
 // requestOverheadBytes is the allowance for the parts of a request other than the command.
 const requestOverheadBytes = 1 << 20
 
-// servers holds the gRPC and HTTP servers that share the port.
+// servers holds the gRPC and HTTP servers of all ports.
 type servers struct {
-	grpc *grpc.Server
-	http *http.Server
+	grpc []*grpc.Server
+	http []*http.Server
+	// clientPort and monitoring are nil unless they are configured.
+	clientPort *portmux.Port
+	monitoring net.Listener
 	// admin also publishes leadership in the health service.
 	admin *raftadmin.Service
 	wait  sync.WaitGroup
 	calls gate
 	// trailers shortens the errors that a client could not receive.
 	trailers trailerLimits
-	// hasHandlers is set if the HTTP server has handlers of the application.
-	hasHandlers bool
+	// hasAPI is set if the application has gRPC services or HTTP handlers of its own.
+	hasAPI bool
+	// handlers is the server of the application's HTTP handlers, or nil.
+	handlers *http.Server
 	// displacedHealth is the member's health service if the application has registered another.
 	displacedHealth *health.Server
 }
 
 // serve starts the servers.
 func (m *Member) serve() {
+	d, opts := &m.servers, m.serverOptions()
+	leaderHealth{m}.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
+	app, mux := grpc.NewServer(opts...), http.NewServeMux()
+	if m.cfg.Services != nil {
+		m.cfg.Services(m, app)
+	}
+	if m.cfg.HTTPHandlers != nil {
+		m.cfg.HTTPHandlers(m, mux)
+	}
+	d.hasAPI = m.cfg.HTTPHandlers != nil || hasOwnService(app)
+	own, ownMux := app, mux
+	if d.clientPort != nil {
+		own, ownMux = grpc.NewServer(opts...), http.NewServeMux()
+		m.registerClientService(app)
+		m.registerReadiness(mux)
+	}
+	hostpb.RegisterHostServer(own, service{m: m})
+	hostpb.RegisterBackupServer(own, backupService{m: m})
+	d.admin = raftadmin.Register(own, raftadmin.Config{
+		Member: admin{m}, Health: leaderHealth{m}, Stop: func() { go m.Close() },
+	})
+	m.registerMonitoring(ownMux)
+	d.registerHealth(app, m.health)
+	web := m.servePort(cmp.Or(d.clientPort, m.port), app, mux)
+	if m.cfg.HTTPHandlers != nil {
+		d.handlers = web
+	}
+	if d.clientPort != nil {
+		d.registerHealth(own, m.health)
+		m.servePort(m.port, own, ownMux)
+	}
+	if d.monitoring != nil {
+		m.serveHTTP(d.monitoring, m.Monitoring())
+	}
+}
+
+func (m *Member) serverOptions() []grpc.ServerOption {
 	meter, sessions := m.metrics, &session.Interceptor{Origin: m.groupIDs}
 	m.servers.trailers.TransportCredentials = portmux.Credentials()
-	opts := append([]grpc.ServerOption{
+	return append([]grpc.ServerOption{
 		grpc.Creds(&m.servers.trailers),
 		grpc.MaxRecvMsgSize(cmp.Or(m.cfg.Limits.CommandBytes, replica.DefaultCommandBytes) +
 			requestOverheadBytes),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{
 			MinTime: 5 * time.Second, PermitWithoutStream: true,
 		}),
-		// The number of these interceptors affects session.CallSite.
 		grpc.ChainUnaryInterceptor(meter.unary, m.servers.reportOutcome, m.servers.admitCall,
-			m.cfg.authorizeCall, m.checkGroupOfCall, m.redirectCall, sessions.Intercept,
+			m.authorizeCall, m.checkGroupOfCall, m.redirectCall, sessions.Intercept,
 			m.panics.containCall),
 		grpc.ChainStreamInterceptor(m.servers.trailers.fitStream, m.checkGroupOfStream,
 			m.redirectStream, m.panics.containStream, m.servers.watchHealth),
 	}, m.cfg.ServerOptions...)
-	m.servers.grpc = grpc.NewServer(opts...)
-	leaderHealth{m}.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
-	hostpb.RegisterHostServer(m.servers.grpc, service{m: m})
-	hostpb.RegisterBackupServer(m.servers.grpc, backupService{m: m})
-	m.servers.admin = raftadmin.Register(m.servers.grpc, raftadmin.Config{
-		Member: admin{m}, Health: leaderHealth{m}, Stop: func() { go m.Close() },
-	})
-	if m.cfg.Services != nil {
-		m.cfg.Services(m, m.servers.grpc)
-	}
-	m.servers.registerHealth(m.health)
-	protoreg.RegisterReflection(m.servers.grpc)
-	mux := http.NewServeMux()
-	m.servers.hasHandlers = m.cfg.HTTPHandlers != nil
-	if m.servers.hasHandlers {
-		m.cfg.HTTPHandlers(m, mux)
-	}
-	m.registerMetrics(mux)
-	handler := allowOrigins(m.cfg.AllowedOrigins, m.panics.containRequests(mux))
-	m.servers.http = newHTTPServer(handler)
-	m.servers.wait.Go(func() { m.logServeError(m.servers.grpc.Serve(m.port.GRPC())) })
-	m.servers.wait.Go(func() { m.logServeError(m.servers.http.Serve(m.port.HTTP())) })
 }
 
-// registerMetrics adds the member's /metrics to the application's handlers.
-func (m *Member) registerMetrics(mux *http.ServeMux) {
-	const own = "GET /metrics"
-	_, pattern := mux.Handler(&http.Request{Method: "GET", URL: &url.URL{Path: "/metrics"}})
-	switch strings.Join(strings.Fields(pattern), " ") {
-	case own:
-		m.cfg.Logger.Info("the application's handler replaces the member's /metrics; to serve " +
-			"both, register the application's collectors with Member.Metrics instead")
-		return
-	case "/metrics":
-		// Existing programs are monitored through the member's metrics, so those take precedence.
-		m.cfg.Logger.Warn("the application's handler for /metrics receives no GET requests, " +
-			"because the member serves that path; register the application's collectors with " +
-			"Member.Metrics, or use the pattern \"GET /metrics\" to replace the member's metrics")
-	}
-	mux.Handle(own, m.metrics.handler())
+func (m *Member) servePort(port *portmux.Port, s *grpc.Server, h http.Handler) *http.Server {
+	protoreg.RegisterReflection(s)
+	m.servers.grpc = append(m.servers.grpc, s)
+	m.servers.wait.Go(func() { m.logServeError(s.Serve(port.GRPC())) })
+	return m.serveHTTP(port.HTTP(), h)
+}
+
+func (m *Member) serveHTTP(l net.Listener, h http.Handler) *http.Server {
+	s := newHTTPServer(allowOrigins(m.cfg.AllowedOrigins, m.panics.containRequests(h)))
+	m.servers.http = append(m.servers.http, s)
+	m.servers.wait.Go(func() { m.logServeError(s.Serve(l)) })
+	return s
 }
 
 // newHTTPServer returns a server that sets Request.TLS, although the port has done the handshake.
@@ -144,8 +157,8 @@ func (d *servers) drain() {
 	defer cancel()
 	var requests sync.WaitGroup
 	defer requests.Wait()
-	if d.hasHandlers {
-		requests.Go(func() { _ = d.http.Shutdown(ctx) }) // close ends the remaining requests
+	if d.handlers != nil {
+		requests.Go(func() { _ = d.handlers.Shutdown(ctx) }) // close ends the remaining requests
 	}
 	if ended := d.calls.close(); ended != nil {
 		select {
@@ -153,9 +166,13 @@ func (d *servers) drain() {
 		case <-ctx.Done():
 		}
 	}
-	late := time.AfterFunc(flushTimeout, d.grpc.Stop)
-	defer late.Stop()
-	d.grpc.GracefulStop()
+	for _, s := range d.grpc {
+		requests.Go(func() {
+			late := time.AfterFunc(flushTimeout, s.Stop)
+			defer late.Stop()
+			s.GracefulStop()
+		})
+	}
 }
 
 // gate counts calls in flight and rejects new ones once it is closed.
@@ -196,7 +213,7 @@ func (g *gate) leave() {
 }
 
 // admitCall is an interceptor that rejects calls while the member shuts down. It also applies
-// checkHealth, because a further interceptor would change session.CallSite.
+// checkHealth.
 func (d *servers) admitCall(
 	ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
 ) (any, error) {
@@ -211,11 +228,20 @@ func (d *servers) admitCall(
 }
 
 func (d *servers) close() {
-	if d.grpc == nil {
-		return
+	if d.admin != nil {
+		d.admin.Close()
 	}
-	d.admin.Close()
-	d.grpc.Stop()
-	_ = d.http.Close()
+	for _, s := range d.grpc {
+		s.Stop()
+	}
+	for _, s := range d.http {
+		_ = s.Close()
+	}
+	if d.clientPort != nil {
+		_ = d.clientPort.Close()
+	}
+	if d.monitoring != nil {
+		_ = d.monitoring.Close()
+	}
 	d.wait.Wait()
 }

@@ -3,8 +3,6 @@ package host
 import (
 	"context"
 	"encoding/binary"
-	"slices"
-	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -22,11 +20,6 @@ type service struct {
 	hostpb.UnimplementedHostServer
 	m *Member
 }
-
-// unauthorizedMethods bypass Config.Authorize. Members need them to find each other, and they
-// reveal no secrets.
-var unauthorizedMethods = []string{hostpb.Host_Hello_FullMethodName,
-	hostpb.Host_Invite_FullMethodName}
 
 func (s service) Hello(ctx context.Context, _ *hostpb.HelloRequest) (*hostpb.HelloResponse, error) {
 	resp := &hostpb.HelloResponse{Name: s.m.cfg.ID, Id: uint64(s.m.id), Address: s.m.cfg.Address}
@@ -118,29 +111,4 @@ func asStatus(err error) error {
 		return err
 	}
 	return &outcome{err, false}
-}
-
-// authorize calls Config.Authorize for the methods of the built-in services.
-func (c *Config) authorize(ctx context.Context, method string) error {
-	if c.Authorize == nil || !isOwn(method) || slices.Contains(unauthorizedMethods, method) {
-		return nil
-	}
-	return c.Authorize(ctx, method)
-}
-
-func isOwn(method string) bool {
-	return strings.HasPrefix(method, "/RaftAdmin/") ||
-		strings.HasPrefix(method, "/"+hostpb.Host_ServiceDesc.ServiceName+"/")
-}
-
-func (c *Config) authorizeCall(
-	ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
-) (any, error) {
-	if err := c.TLS.checkCaller(ctx, info.FullMethod); err != nil {
-		return nil, err
-	}
-	if err := c.authorize(ctx, info.FullMethod); err != nil {
-		return nil, err
-	}
-	return handle(ctx, req)
 }

@@ -1,10 +1,8 @@
 package host
 
 import (
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 
 	"google.golang.org/grpc/codes"
@@ -16,17 +14,15 @@ import (
 	"github.com/kvorum/kvorum/host/internal/membership"
 	"github.com/kvorum/kvorum/host/internal/probe"
 	"github.com/kvorum/kvorum/host/internal/storage"
-	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/raft/quorum"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/disk"
-	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 )
 
 func (m *Member) open() error {
-	serverTLS, err := m.loadTLS()
+	serverTLS, clientTLS, err := m.loadTLS()
 	if err != nil {
 		return err
 	}
@@ -41,28 +37,16 @@ func (m *Member) open() error {
 	if m.cfg.expectedMembers() > 1 && !m.identity.Complete && !m.cfg.SkipDivergenceCheck {
 		m.joiner.CompareInitialData()
 	}
-	listener := m.cfg.Listener
-	if listener == nil {
-		if listener, err = net.Listen("tcp", m.cfg.Listen); err != nil {
-			return fmt.Errorf("%w: choose a different --address, or set the listen address with "+
-				"--listen",
-				err)
-		}
+	if err := m.listen(serverTLS, clientTLS); err != nil {
+		return err
 	}
-	m.port = portmux.Split(listener, portmux.Config{
-		TLS: serverTLS, Mark: peerMark,
-		Rejected: func(conn *tls.Conn, err error) {
-			m.cfg.Logger.Warn("rejected connection", "remote-addr", conn.RemoteAddr().String(),
-				"error", err)
-		},
-	})
 	switch {
 	case m.identity.Complete:
 		err = m.start(hoststate.Initial{})
 	case m.cfg.Bootstrap:
 		err = m.bootstrap()
 	case len(m.cfg.Join) > 0:
-		m.running.Go(m.joiner.Run)
+		m.running.Go(func() { m.joiner.Run(m.checkNoEarlierGroup) })
 	default:
 		m.cfg.Logger.Info("waiting to be added to a group", "id", m.cfg.ID,
 			"address", m.cfg.Address,
@@ -73,26 +57,6 @@ func (m *Member) open() error {
 	}
 	m.serve()
 	return nil
-}
-
-func (m *Member) loadTLS() (*tls.Config, error) {
-	o := m.cfg.TLS.options(m.cfg.Logger)
-	if !o.HasCertificate() {
-		if o.TrustedCAFile != "" {
-			return nil, errors.New("a trusted CA is set, but this member has no certificate: set " +
-				"--cert-file and --key-file")
-		}
-		return nil, nil
-	}
-	o.Expiries = tlsconfig.NewExpiries(o)
-	m.expiries = o.Expiries
-	var err error
-	if m.client.TLS, err = o.Client(); err != nil {
-		return nil, err
-	}
-	m.client.TLS = m.cfg.TLS.requirePeer(m.client.TLS)
-	o.PreferHTTP1 = m.cfg.HTTPHandlers != nil // gRPC clients offer only HTTP/2
-	return o.Server()
 }
 
 // openDirectory locks the member's data directory, and generates a member ID on the first start.
@@ -132,6 +96,9 @@ func (m *Member) openDirectory() error {
 }
 
 func (m *Member) bootstrap() error {
+	if err := m.checkNoEarlierGroup(); err != nil {
+		return err
+	}
 	if m.identity.Cluster == 0 { // otherwise an interrupted start has already chosen one
 		m.identity.Cluster = hoststate.RandomID()
 		if err := m.dir.Write(m.identity); err != nil {
@@ -274,7 +241,7 @@ func (m *Member) stateOptions() storage.Options {
 	return storage.Options{
 		FS: m.cfg.FS, Dir: m.dir.StatePath(), Logger: m.cfg.Logger,
 		Host: hoststate.Options{
-			SkipCheck: m.cfg.SkipDivergenceCheck, StopOnDivergence: m.cfg.StopOnDivergence,
+			SkipCheck: m.cfg.SkipDivergenceCheck, StopOnDivergence: true,
 		},
 	}
 }

@@ -74,8 +74,6 @@ func journalAt(version uint64) journal {
 type journals struct {
 	*group
 	kind func(journal) host.State
-	// reportOnly leaves Config.StopOnDivergence unset.
-	reportOnly bool
 }
 
 func newJournals(t *testing.T, kind func(journal) host.State) *journals {
@@ -101,7 +99,6 @@ func (g *journals) open(name string, j journal, cfg host.Config) (*host.Member, 
 		cfg.Join = []string{hosttest.Address("a")}
 	}
 	cfg.State, cfg.Logger, cfg.TickInterval = g.kind(j), g.logger(name), 50*time.Millisecond
-	cfg.StopOnDivergence = !g.reportOnly
 	m, err := host.Open(g.network.Config(name, cfg))
 	if err == nil {
 		g.t.Cleanup(func() { _ = m.Close() })

@@ -60,7 +60,8 @@ func (m *Member) Witness() (status WitnessStatus, ok bool) {
 }
 
 // AddWitness tests a location and adds a witness in it. The group must have two or four voters, all
-// of them running and with a Config.WitnessProvider. It can be called on any member.
+// of them running and with a Config.WitnessProvider. It can be called on any member. Like the
+// other changes of the witness, it waits for at most a minute.
 func (m *Member) AddWitness(ctx context.Context, location string) error {
 	return m.changeWitness(ctx, witnessctl.Add, location)
 }
@@ -76,7 +77,7 @@ func (m *Member) RemoveWitness(ctx context.Context) error {
 }
 
 func (m *Member) changeWitness(ctx context.Context, a witnessctl.Action, location string) error {
-	if _, err := m.await(ctx); err != nil {
+	if _, err := m.awaitGroup(ctx); err != nil {
 		return err
 	}
 	_, err := m.witness.Change(ctx, a, location)

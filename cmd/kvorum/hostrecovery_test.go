@@ -58,7 +58,7 @@ func TestHostBackupAndInspect(t *testing.T) {
 				cfg.ID, cfg.Address, cfg.Listener, cfg.DataDir = "a", l.Addr().String(), l,
 					t.TempDir()
 				cfg.State, cfg.Logger = state(), slog.New(slog.DiscardHandler)
-				cfg.Limits.SegmentBytes = 64 << 10
+				cfg.Limits.SegmentBytes, cfg.ServeBackups = 64<<10, true
 				m, err = host.Open(cfg)
 				must(err)
 				t.Cleanup(func() { _ = m.Close() })

@@ -37,7 +37,7 @@ func main() {
 // config returns a host configuration that replicates e and serves it over gRPC.
 func config(e *engine) host.Config {
 	return host.Config{
-		State: host.InMemory(e), StopOnDivergence: true, ExactRetries: true,
+		State: host.InMemory(e),
 		Services: func(m *host.Member, r grpc.ServiceRegistrar) {
 			orderbookpb.RegisterOrderBookServer(r, &service{member: m, engine: e})
 		},

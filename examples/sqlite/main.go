@@ -20,9 +20,7 @@ const (
 
 func main() {
 	cfg := host.Config{
-		State: host.OnEngine(&engine{}), StopOnDivergence: true, ServeBackups: true,
-		ExactRetries:      true,
-		MemoryBudgetBytes: 128 << 20,
+		State: host.OnEngine(&engine{}), ServeBackups: true, MemoryBudgetBytes: 128 << 20,
 		HTTPHandlers: func(m *host.Member, mux *http.ServeMux) {
 			mux.Handle("POST /execute", handle(m.Propose))
 			mux.Handle("POST /query", handle(m.Query))

@@ -39,7 +39,7 @@ func main() {
 // raft-grpc-example find the leader by health-checking the service "Example".
 func config(l *longest) host.Config {
 	return host.Config{
-		State: host.InMemory(l), LeaderHealth: []string{"Example"}, StopOnDivergence: true,
+		State: host.InMemory(l), LeaderHealth: []string{"Example"},
 		Services: func(m *host.Member, r grpc.ServiceRegistrar) {
 			wordspb.RegisterExampleServer(r, &service{member: m, longest: l})
 		},

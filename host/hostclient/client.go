@@ -101,8 +101,9 @@ func (c *Client) Close() error {
 }
 
 // Propose replicates a command and returns the state machine's result. If the state machine
-// returned an error, status.Convert (package google.golang.org/grpc/status) gives its code and
-// message.
+// returned an error, status.Convert (package google.golang.org/grpc/status) gives its code,
+// message and details. An application with its own API rejects raw commands and queries; see
+// host.Config.Authorize.
 func (c *Client) Propose(ctx context.Context, command []byte) ([]byte, error) {
 	resp, err := hostpb.NewHostClient(c).Propose(ctx, &hostpb.ProposeRequest{Command: command})
 	return resp.GetResult(), err

@@ -5,7 +5,8 @@
 //	result, err := c.Propose(ctx, cmd)  // or raw commands
 //
 // A Client finds the leader and follows leader changes. One member's address is enough to start
-// with. While there is no leader, calls wait until their deadline.
+// with, unless the members have a separate port for clients: list all of those. While there is no
+// leader, calls wait until their deadline.
 //
 // If the leader is unreachable for a second, calls go to the other members, which forward commands
 // and confirm reads with the leader. A member that has lost its leader, or whose state machine is

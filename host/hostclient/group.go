@@ -52,7 +52,8 @@ func (c *Client) pin(ctx context.Context) error {
 	var hello *hostpb.HelloResponse
 	err := c.retry(ctx, func(ctx context.Context, opts ...grpc.CallOption) (err error) {
 		hello, err = c.host.Hello(ctx, &hostpb.HelloRequest{}, opts...)
-		if err == nil && hello.GetCluster() == 0 { // an earlier release ignores FallbackKey
+		// A proxy can pass the call to a waiting member, without FallbackKey.
+		if err == nil && hello.GetCluster() == 0 {
 			return status.Errorf(codes.Unavailable, "%q has no group yet", hello.GetName())
 		}
 		if seed := c.finder.seed.Load(); err == nil && seed != 0 && seed != hello.GetCluster() {

@@ -26,6 +26,9 @@ type attempt func(context.Context, ...grpc.CallOption) error
 
 // send sends a call to the client's group, retrying until there is a response.
 func (c *Client) send(ctx context.Context, call attempt, when bool) error {
+	if c.closed.Load() { // unlike a call that Close interrupts, this one certainly has no effect
+		return status.Error(codes.Canceled, "the client is closed")
+	}
 	if err := c.pin(ctx); err != nil {
 		return err
 	}

@@ -63,11 +63,11 @@ func journal() *host.Disk {
 func TestKeyCoversOneCommandForEachName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := start(t, hosttest.NewNetwork(), "a", host.Config{State: journal()})
-		key := func() context.Context { return host.WithIdempotencyKey(within(t), "key") }
 		for range 2 {
-			_, err := a.Propose(key(), []byte("x"))
+			key := host.WithIdempotencyKey(within(t), "key")
+			_, err := a.Propose(key, []byte("x"))
 			must(t, err)
-			got, err := a.Propose(host.WithCommandName(key(), "second"), []byte("x"))
+			got, err := a.Propose(host.WithCommandName(key, "second"), []byte("x"))
 			if string(got) != "x;x;" {
 				t.Errorf("got %q, %v", got, err)
 			}

@@ -5,9 +5,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc/health"
-	healthpb "google.golang.org/grpc/health/grpc_health_v1"
-
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -17,16 +14,12 @@ import (
 // pause of the whole process is not mistaken for a stall.
 const (
 	// stallChecks is the number of checks in one stall timeout. A member that has applied nothing
-	// for that long reports it in applyHealth.
+	// for that long is stalled.
 	stallChecks = 4
 	// giveUpChecks is the number of checks after which a stalled or leaderless follower marks
 	// itself unavailable to clients.
 	giveUpChecks = 2 * stallChecks
 )
-
-// applyHealth is the health service name that is NOT_SERVING while a member's Apply is stalled.
-// A leader of a release up to 0.5.0 checks it before it transfers leadership.
-const applyHealth = "kvorum.host.v1.Apply"
 
 // Replica is the part of a replica.Member that a Monitor uses.
 type Replica interface {
@@ -41,7 +34,6 @@ type Config struct {
 	StallTimeout time.Duration
 	// ApplySteps changes with each command, also within a batch of entries.
 	ApplySteps func() uint64
-	Health     *health.Server
 }
 
 // Monitor tracks whether clients are better served by another member. It is safe for concurrent
@@ -114,19 +106,8 @@ func (m *Monitor) Run(r Replica) {
 		if leaderless++; now.Leader != 0 || hadLeader && now.Role == replica.Learner {
 			leaderless = 0
 		}
-		m.reportStall(stalled >= stallChecks)
+		m.stalled.Store(stalled >= stallChecks)
 		serves := stalled < giveUpChecks && leaderless < giveUpChecks
 		m.set(serves || now.Role == replica.Leader)
 	}
-}
-
-func (m *Monitor) reportStall(stalled bool) {
-	if m.stalled.Swap(stalled) == stalled {
-		return
-	}
-	status := healthpb.HealthCheckResponse_SERVING
-	if stalled {
-		status = healthpb.HealthCheckResponse_NOT_SERVING
-	}
-	m.cfg.Health.SetServingStatus(applyHealth, status)
 }

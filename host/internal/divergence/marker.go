@@ -18,20 +18,14 @@ func MarkerPath(fs vfs.FS, dir string) string { return fs.PathJoin(dir, diverged
 var errDivergedBefore = fmt.Errorf("%w before this member's restart", hoststate.ErrDiverged)
 
 // CheckMarker keeps a member that stopped with ErrDiverged from serving or applying commands
-// again, for as long as it has Config.Stop. It must be called before the other methods.
+// again, unless it has Config.Skip. It must be called before the other methods.
 func (m *Monitor) CheckMarker() (halted bool, err error) {
 	marked, err := disk.Exists(m.cfg.FS, MarkerPath(m.cfg.FS, m.cfg.Dir))
-	switch {
-	case !marked || m.cfg.Skip:
-	case m.cfg.Stop:
-		_ = m.cfg.State.Halt(errDivergedBefore)
-		halted = true
-	default:
-		m.markedDiverged = true
-		Log(m.cfg.Logger, fmt.Errorf("%w: to clear this report, delete %s", errDivergedBefore,
-			MarkerPath(m.cfg.FS, m.cfg.Dir)))
+	if !marked || m.cfg.Skip {
+		return false, err
 	}
-	return halted, err
+	_ = m.cfg.State.Halt(errDivergedBefore)
+	return true, nil
 }
 
 // StopReason returns the stop reason of a member whose replica stopped with err, and records a
@@ -40,7 +34,8 @@ func (m *Monitor) StopReason(err error, replayEnd group.Index) error {
 	halted := m.cfg.State.HaltError()
 	d, detected := errors.AsType[*hoststate.Divergence](halted)
 	remedy := fmt.Sprintf("make Apply deterministic, then delete %s and restart this member with "+
-		"--join and the addresses of the other members", m.cfg.Dir)
+		"--join and the addresses of the other members; if only the encodings differ, as with "+
+		"gob or protobuf maps, set Config.SkipDivergenceCheck instead", m.cfg.Dir)
 	switch {
 	case halted == nil:
 		return err

@@ -1,7 +1,6 @@
 package divergence
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -32,7 +31,6 @@ type State interface {
 	CheckpointDue() bool
 	CheckpointBegun() <-chan struct{}
 	HashAt(*hoststate.Checkpoint) uint64
-	Mismatch() *hoststate.Divergence
 	Locate(*hoststate.Divergence)
 	Halt(error) error
 	HaltError() error
@@ -41,14 +39,13 @@ type State interface {
 
 // Config has the settings and the operations of the member that a Monitor uses.
 type Config struct {
-	Self group.MemberID
-	// Skip and Stop are SkipDivergenceCheck and StopOnDivergence of host.Config.
-	Skip, Stop bool
-	FS         vfs.FS
-	Dir        string // the member's data directory
-	State      State
-	Position   func() group.Position
-	IsLeader   func() bool
+	Self     group.MemberID
+	Skip     bool // host.Config.SkipDivergenceCheck
+	FS       vfs.FS
+	Dir      string // the member's data directory
+	State    State
+	Position func() group.Position
+	IsLeader func() bool
 	// Changed returns a channel that is closed when the member has applied more entries.
 	Changed func() <-chan struct{}
 	// Propose replicates a command, with a timeout, and returns its index.
@@ -60,8 +57,6 @@ type Config struct {
 type Monitor struct {
 	cfg      Config
 	conflict atomic.Pointer[hoststate.Divergence] // set while no majority of the voters agrees
-	// markedDiverged is set if the member serves although its directory has divergedFile.
-	markedDiverged bool
 }
 
 // NewMonitor returns the monitor of a state that has just been opened.
@@ -77,7 +72,6 @@ func (m *Monitor) Run(ctx context.Context) {
 		differing group.Index // the latest checkpoint at which the voters differed
 		since     time.Time
 		conflict  bool
-		logged    bool // the first mismatch
 	)
 	for {
 		select {
@@ -93,11 +87,6 @@ func (m *Monitor) Run(ctx context.Context) {
 		if now := c != nil && c.Conflict && !m.cfg.Skip; now != conflict {
 			conflict = now
 			m.reportConflict(c, conflict)
-		}
-		if d := m.cfg.State.Mismatch(); d != nil && !logged {
-			logged = true
-			m.cfg.State.Locate(d)
-			Log(m.cfg.Logger, d)
 		}
 		config := m.cfg.Position().Config
 		if c == nil || !config.IsVoter(m.cfg.Self) {
@@ -127,18 +116,8 @@ func (m *Monitor) reportConflict(c *hoststate.Checkpoint, conflict bool) {
 	d := &hoststate.Divergence{Checkpoint: c}
 	m.conflict.Store(d)
 	m.cfg.State.Locate(d)
-	if err := m.cfg.State.CheckServing(); err != nil {
-		m.cfg.Logger.Error("stopped serving reads and writes", "error", err, "cause", d)
-	} else {
-		Log(m.cfg.Logger, d)
-	}
-}
-
-// Log reports a divergence after which the member continues to serve.
-func Log(log *slog.Logger, d error) {
-	log.Error("members may have different states; continuing to serve. If only the "+
-		"encodings differ, as with gob or protobuf maps, set Config.SkipDivergenceCheck; "+
-		"otherwise make Apply deterministic and replace this member", "error", d)
+	m.cfg.Logger.Error("stopped serving reads and writes", "error", m.cfg.State.CheckServing(),
+		"cause", d)
 }
 
 // Settle tries to settle a checkpoint before the leader stops, so that host.Recall can verify
@@ -187,11 +166,8 @@ func (m *Monitor) Err() error {
 	if err := m.cfg.State.HaltError(); errors.Is(err, hoststate.ErrDiverged) {
 		return err
 	}
-	if d := cmp.Or(m.cfg.State.Mismatch(), m.conflict.Load()); d != nil {
+	if d := m.conflict.Load(); d != nil {
 		return d
-	}
-	if m.markedDiverged {
-		return errDivergedBefore
 	}
 	return nil
 }

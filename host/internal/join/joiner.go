@@ -77,11 +77,12 @@ type contact struct {
 	plaintext bool
 }
 
-// Run probes the addresses in Config.Join until the member has a group.
-func (j *Joiner) Run() {
+// Run probes the addresses in Config.Join until the member has a group. The member founds a new
+// group only while mayFound returns nil.
+func (j *Joiner) Run(mayFound func() error) {
 	backoff, logged := wait.Backoff{Min: probe.PollInterval, Max: maxJoinBackoff}, ""
 	for round := 0; !j.hasStarted(); round++ {
-		err := j.findGroup(round)
+		err := j.findGroup(round, mayFound)
 		if j.ctx.Err() != nil {
 			return
 		}
@@ -103,7 +104,7 @@ func (j *Joiner) Run() {
 }
 
 // findGroup makes one attempt to join a running group or, if there is none, to bootstrap one.
-func (j *Joiner) findGroup(round int) error {
+func (j *Joiner) findGroup(round int, mayFound func() error) error {
 	if resumed, err := j.resumeBootstrap(); resumed {
 		return err
 	}
@@ -113,6 +114,9 @@ func (j *Joiner) findGroup(round int) error {
 	case err != nil:
 		return err
 	case len(group) == 0 && j.cfg.Expect > 0:
+		if err := mayFound(); err != nil {
+			return err
+		}
 		return j.tryBootstrap(contacts)
 	case len(group) == 0:
 		return errors.New(strings.Join(append([]string{"no address in --join belongs to a group"},

@@ -36,7 +36,7 @@ func (j *Job) forceNewCluster(ctx context.Context) error {
 	}
 	marker := divergence.MarkerPath(j.FS, j.Dir.Path())
 	diverged, err := disk.Exists(j.FS, marker)
-	if err != nil || diverged && j.StopOnDivergence && !j.SkipDivergenceCheck {
+	if err != nil || (diverged && !j.SkipDivergenceCheck) {
 		return cmp.Or(err, fmt.Errorf("%w on this member: force another member or restore a "+
 			"backup; to keep this member's state anyway, delete %s and set "+
 			"Config.SkipDivergenceCheck", hoststate.ErrDiverged, marker))

@@ -11,7 +11,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/host/internal/divergence"
 	"github.com/kvorum/kvorum/host/internal/hoststate"
 	"github.com/kvorum/kvorum/host/internal/storage"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
@@ -46,11 +45,9 @@ type Job struct {
 	RestoreSnapshot     string
 	RestoreArchive      archive.Store
 	RestorePoint        archive.Point
-	StrictRestore       bool
 	ForceNewCluster     bool
 	Bootstrap           bool
 	BootstrapExpect     int
-	StopOnDivergence    bool
 	SkipDivergenceCheck bool
 	Witness             string
 	WitnessProvider     witnessctl.Provider
@@ -78,7 +75,7 @@ func (j *Job) Run(ctx context.Context) error {
 		load = j.loadSnapshot
 	case j.RestoreArchive != nil:
 		load = func() (*Source, error) { return j.loadArchive(ctx) }
-	case j.Recalled != nil && j.Bootstrap && !id.Complete:
+	case j.Recalled != nil && j.Bootstrap:
 		load = j.loadRecalled
 	}
 	switch {
@@ -88,7 +85,10 @@ func (j *Job) Run(ctx context.Context) error {
 			"member only, with --bootstrap-expect 0, and start the others without the restore flag")
 	case load != nil && !id.Complete:
 		return j.restore(ctx, load)
-	case load != nil && id.InitialState == restoredMark && !j.StrictRestore:
+	case load != nil && id.InitialState == restoredMark:
+		if err := j.checkSameBackup(); err != nil {
+			return err
+		}
 		j.Logger.Warn("ignoring the restore flag because this member was already restored; " +
 			"remove the flag. To restore again, move the data directory away first")
 	case load != nil:
@@ -131,6 +131,9 @@ func (j *Job) restore(ctx context.Context, load func() (*Source, error)) error {
 		return errors.Join(fmt.Errorf("restore: %w", err), j.Dir.Reset())
 	}
 	if err := j.createLog(pos); err != nil {
+		return fmt.Errorf("restore: %w", err)
+	}
+	if err := j.recordBackup(j.describeBackup(old.group, at)); err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}
 	j.Identity.Complete, j.Identity.InitialState = true, restoredMark
@@ -203,9 +206,6 @@ func (j *Job) fillState(fill func(*replica.Replay) error) (storage.Machine, erro
 
 // replayError returns the error of an offline replay into state that returned err.
 func (j *Job) replayError(state storage.Machine, err error) error {
-	if d := state.Host().Mismatch(); d != nil {
-		divergence.Log(j.Logger, d)
-	}
 	halted := state.Host().HaltError()
 	if errors.Is(halted, hoststate.ErrDiverged) {
 		return fmt.Errorf("%w: use the program that the group ran, or set "+

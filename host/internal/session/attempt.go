@@ -13,7 +13,9 @@ import (
 // earlier attempts, by the rule at ErrCommandMismatch. It is safe for concurrent use.
 // docs/internals/decisions/0030-retried-commands.md explains why the rule cannot decide more cases.
 type attempt struct {
-	exact bool // Config.ExactRetries
+	// serial admits one unnamed command at a time. Of concurrent ones, all but the first would have
+	// to be proposed again.
+	serial chan struct{}
 
 	mu    sync.Mutex
 	slots []slot // unnamed commands, by position
@@ -22,7 +24,6 @@ type attempt struct {
 	own, examined []uint64
 	// aliases maps a named part to the unnamed one under which an earlier attempt applied it.
 	aliases map[uint64]uint64
-	assumed assumptions
 }
 
 // slot is a position that a command has taken.
@@ -37,9 +38,6 @@ type slot struct {
 type proposal struct {
 	hash  uint64 // of the content
 	level uint64 // of the group
-	// site is the result of CallSite, or 0. hasRead is set if the handler may have read the state.
-	site    uint64
-	hasRead bool
 	// send replicates the command. It returns no error if the application has a result for it.
 	send func(part uint64, examined partCounts) (*Reply, error)
 }
@@ -49,17 +47,7 @@ func (a *attempt) proposeUnnamed(p proposal) (*Reply, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	at := a.takeSlotLocked(p)
-	number := a.slots[at].number
-	if a.assumed.sites = append(a.assumed.sites, p.site); a.assumed.areRefuted(a.slots) {
-		a.slots[at].failed = true
-		return nil, ErrCommandMismatch
-	}
-	r, err := a.proposeLocked(number, p)
-	if err == nil && r.Part&number&fingerprintBit != 0 && identity(r.Part) != identity(number) {
-		if a.assumed.parts = append(a.assumed.parts, r.Part); a.assumed.areRefuted(a.slots) {
-			err = ErrCommandMismatch
-		}
-	}
+	r, err := a.proposeLocked(a.slots[at].number, p)
 	s := &a.slots[at]
 	s.failed, s.refused = err != nil, s.refused && err != nil && !errors.Is(err, replica.ErrUnknown)
 	return r, err
@@ -82,9 +70,6 @@ func (a *attempt) takeSlotLocked(p proposal) int {
 	s.failed, s.number = false, uint64(at)
 	if p.level >= 2 {
 		s.number = contentPart(p.hash, s.repeats) | uint64(at)&positionMask
-		if !p.hasRead {
-			s.number |= p.site
-		}
 	}
 	return at
 }
@@ -103,11 +88,8 @@ func (a *attempt) repeatsLocked(hash uint64) (n uint64) {
 func (a *attempt) propose(number uint64, p proposal) (*Reply, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.assumed.hasSite(p.site) {
-		return nil, ErrCommandMismatch
-	}
 	if isNamed(number) && p.level >= 3 {
-		number = withDigest(number, p.hash, a.exact)
+		number = withDigest(number, p.hash)
 	}
 	return a.proposeLocked(number, p)
 }
@@ -119,7 +101,7 @@ func (a *attempt) proposeLocked(number uint64, p proposal) (*Reply, error) {
 	for examined := a.examined; ; {
 		part, counts := cmp.Or(a.aliases[identity(number)], number), anyParts
 		if p.level >= 3 {
-			counts = a.condition(number, examined)
+			counts = condition(number, examined)
 		}
 		a.mu.Unlock()
 		r, err := p.send(part, counts)
@@ -138,29 +120,13 @@ func (a *attempt) proposeLocked(number uint64, p proposal) (*Reply, error) {
 	}
 }
 
-// mayBeSame reports whether a part that findResult does not match may still be the same command.
-// Two names never are. Without ExactRetries, neither are two positions.
-func (a *attempt) mayBeSame(number, other uint64) bool {
-	return isNamed(number) != isNamed(other) || a.exact && !isNamed(number)
-}
-
-// isAssumedToDiffer reports whether an unnamed command is applied despite an unmatched named one.
-// Programs of release 0.3.0 name only their conditional commands, which a retry skips.
-func (a *attempt) isAssumedToDiffer(hash, other uint64) bool {
-	return !a.exact && isNamed(other) &&
-		(other&fingerprintBit == 0 || other&exactBit == 0 && (other^hash)&digestMask != 0)
-}
-
 // condition returns the counts under which a part may be applied.
-func (a *attempt) condition(number uint64, examined []uint64) (c partCounts) {
+func condition(number uint64, examined []uint64) (c partCounts) {
 	for _, other := range examined {
 		c.add(other)
 	}
-	if !a.mayBeSame(number, namedBit) {
+	if isNamed(number) { // a result with another name belongs to another command
 		c.named = anyParts.named
-	}
-	if !a.mayBeSame(number, fingerprintBit) {
-		c.unnamed = anyParts.unnamed
 	}
 	return c
 }
@@ -185,7 +151,7 @@ func (a *attempt) examineLocked(number, hash uint64, results []uint64) (decided 
 			a.slots = append(a.slots, slot{hash: hash, repeats: repeats, number: other})
 			a.acceptLocked(other)
 			return true
-		case a.mayBeSame(number, other) && !a.isAssumedToDiffer(hash, other):
+		case !isNamed(number) || !isNamed(other): // only two names are certainly two commands
 			decided = false
 		}
 	}

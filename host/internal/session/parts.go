@@ -14,8 +14,8 @@ import (
 //	1 | 1 | its first 45 bits | exact | digest, 16 bits
 //
 // The position counts the unnamed commands of an attempt. The content is a hash of the command, and
-// of how often the attempt has proposed it before. The site is 0, except as callsite.go describes.
-// exact is the proposer's Config.ExactRetries, and the digest is a hash of the command.
+// of how often the attempt has proposed it before. The digest is a hash of the command. The
+// site is 0 and exact is set, except in commands of releases up to 0.7.0, which a log may hold.
 const (
 	fingerprintBit = 1 << 63
 	namedBit       = 1 << 62
@@ -37,12 +37,8 @@ func namedPart(name string) uint64 {
 }
 
 // withDigest converts the result of namedPart to the form of feature level 3.
-func withDigest(named, hash uint64, exact bool) uint64 {
-	number := fingerprintBit | identity(named) | hash&digestMask
-	if exact {
-		number |= exactBit
-	}
-	return number
+func withDigest(named, hash uint64) uint64 {
+	return fingerprintBit | identity(named) | exactBit | hash&digestMask
 }
 
 func isNamed(number uint64) bool { return number&namedBit != 0 }

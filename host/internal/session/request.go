@@ -25,29 +25,17 @@ type Request struct {
 	header Header // without a part
 	origin Origin // nil for an idempotency key
 
-	// These are the inputs of mayHaveRead.
-	hasRead       atomic.Bool
-	untracedReads uint64 // when the attempt began
-
 	// needsSameBytes is set if a retry can match one of the commands only by its content, and
 	// mismatched if a command has failed with ErrCommandMismatch.
 	needsSameBytes, mismatched atomic.Bool
 
 	mu     sync.Mutex
-	groups map[uint64]*groupAttempt
+	groups map[uint64]*attempt
 }
 
 // Origin identifies the group that received an RPC, by its current ID and by its first one, which a
 // recovery does not change. It blocks until the member has a group.
 type Origin func(context.Context) (current, first uint64, err error)
-
-// groupAttempt is the share of a request that concerns one group.
-type groupAttempt struct {
-	attempt
-	// serial admits one unnamed command at a time, and is nil without Config.ExactRetries. Of
-	// concurrent ones, all but the first would have to be proposed again.
-	serial chan struct{}
-}
 
 // Context keys of a *Request and of a command's name.
 type (
@@ -57,7 +45,7 @@ type (
 
 // WithRequest begins an attempt of the call that h identifies.
 func WithRequest(ctx context.Context, h Header, origin Origin) (context.Context, *Request) {
-	r := &Request{header: h, origin: origin, untracedReads: untracedReads.Load()}
+	r := &Request{header: h, origin: origin}
 	return context.WithValue(ctx, callKey{}, r), r
 }
 
@@ -79,17 +67,14 @@ func FromContext(ctx context.Context) (*Request, bool) {
 	return r, ok
 }
 
-// IsRPC reports whether r belongs to an RPC rather than to an idempotency key.
-func (r *Request) IsRPC() bool { return r.origin != nil }
+// isRPC reports whether r belongs to an RPC rather than to an idempotency key.
+func (r *Request) isRPC() bool { return r.origin != nil }
 
 // Command is an application command that is proposed for a Request.
 type Command struct {
 	Data []byte
 	// Group and Level are the ID and the feature level of the group that applies the command.
 	Group, Level uint64
-	// Exact is Config.ExactRetries. Without it, an RPC requires the result of CallSite in Site.
-	Exact bool
-	Site  uint64
 	// Send replicates Data with a header, and may be called repeatedly. If IsRefusal is true for
 	// the error of the reply, Send must return that error.
 	Send func(Header) (*Reply, error)
@@ -119,7 +104,7 @@ func (r *Request) Propose(ctx context.Context, c Command) (*Reply, error) {
 // the RPC, the command belongs to an implicit session.
 func (r *Request) headerFor(ctx context.Context, c Command) (Header, error) {
 	h := r.header
-	if r.IsRPC() {
+	if r.isRPC() {
 		current, first, err := r.origin(ctx)
 		if err != nil {
 			return h, err
@@ -141,41 +126,28 @@ func (r *Request) match(ctx context.Context, c Command, p proposal) (*Reply, err
 	if named {
 		number = namedPart(name)
 	}
-	if !r.IsRPC() && !c.Exact {
-		return p.send(number, anyParts)
-	}
-	a := r.attemptOn(c.Group, c.Exact)
-	if !a.exact {
-		p.site, p.hasRead = c.Site, r.mayHaveRead()
-	}
-	if named || !r.IsRPC() {
+	a := r.attemptOn(c.Group)
+	if named || !r.isRPC() {
 		return a.propose(number, p)
 	}
-	if a.exact {
-		select {
-		case a.serial <- struct{}{}:
-			defer func() { <-a.serial }()
-		case <-ctx.Done(): // send fails
-		}
+	select {
+	case a.serial <- struct{}{}:
+		defer func() { <-a.serial }()
+	case <-ctx.Done(): // send fails
 	}
-	if a.exact || p.hasRead {
-		r.needsSameBytes.Store(true)
-	}
+	r.needsSameBytes.Store(true)
 	return a.proposeUnnamed(p)
 }
 
-func (r *Request) attemptOn(groupID uint64, exact bool) *groupAttempt {
+func (r *Request) attemptOn(groupID uint64) *attempt {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.groups == nil {
-		r.groups = make(map[uint64]*groupAttempt)
+		r.groups = make(map[uint64]*attempt)
 	}
 	a := r.groups[groupID]
 	if a == nil {
-		a = new(groupAttempt)
-		if exact {
-			a.exact, a.serial = true, make(chan struct{}, 1)
-		}
+		a = &attempt{serial: make(chan struct{}, 1)}
 		r.groups[groupID] = a
 	}
 	return a

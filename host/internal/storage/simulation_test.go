@@ -43,13 +43,12 @@ type simulatedCall struct {
 	id         session.Header
 	operations int
 	// conditional skips operation 0 if it has been applied, reordered shuffles the operations, and
-	// timestamped changes their encoding in each proposal. inLoop gives them one call site.
-	conditional, reordered, timestamped, inLoop, named bool
+	// timestamped changes their encoding in each proposal.
+	conditional, reordered, timestamped, named bool
 	// renamed makes each attempt reach a build that names another subset of the operations.
 	renamed bool
-	// exact sets Config.ExactRetries. Such a handler reads the state directly,
-	// and if it is persistent, continues with the next operation after a failure.
-	exact, persistent bool
+	// persistent makes the handler continue with the next operation after a failure.
+	persistent bool
 }
 
 func TestSimulatedCalls(t *testing.T) {
@@ -78,19 +77,18 @@ func (s *simulation) simulate() {
 		}
 		c := simulatedCall{
 			id:         session.Header{Session: 1, Answered: n, Call: n},
-			operations: 1 + s.random.IntN(3), timestamped: s.chance(2), inLoop: s.chance(2),
+			operations: 1 + s.random.IntN(3), timestamped: s.chance(2),
 			named: s.chance(4),
 		}
 		if s.level() >= 2 { // level 1 matches by position
-			c.conditional, c.reordered = s.chance(3), c.inLoop && s.chance(2)
+			c.conditional, c.reordered = s.chance(3), s.chance(3)
 			if s.chance(4) {
 				c.id.Session = 1<<63 | n // an implicit session
 				c.id.Answered, c.named = 0, true
 			}
 		}
 		if s.level() >= 3 {
-			c.renamed, c.exact = !c.named && s.chance(2), s.chance(2)
-			c.persistent = c.exact && s.chance(2)
+			c.renamed, c.persistent = !c.named && s.chance(2), s.chance(2)
 		}
 		s.call(c)
 		calls = append(calls, c)
@@ -158,16 +156,8 @@ func (s *simulation) attempt(c simulatedCall) error {
 		operations = slices.DeleteFunc(operations, func(n int) bool { return n == 0 })
 	}
 	var failure error
-	if c.renamed && c.timestamped && !c.exact {
-		// Only the build that adds the names sets ExactRetries.
-		c.renamed, c.exact = false, s.chance(2)
-		c.named = c.exact
-	}
 	origin := func(context.Context) (current, first uint64, err error) { return 1, 1, nil }
 	ctx, _ := session.WithRequest(s.t.Context(), c.id, origin)
-	if c.conditional {
-		session.RecordRead(ctx)
-	}
 	for _, operation := range operations {
 		if c.renamed {
 			c.named = s.chance(2)
@@ -194,13 +184,10 @@ func (s *simulation) propose(ctx context.Context, c simulatedCall, operation int
 	if c.timestamped {
 		command = fmt.Append(command, s.random.Uint64())
 	}
-	p := session.Command{Data: command, Group: 1, Level: s.level(), Exact: c.exact, Site: 1 << 14}
+	p := session.Command{Data: command, Group: 1, Level: s.level()}
 	p.Send = func(h session.Header) (*session.Reply, error) {
 		r, err := s.send(hoststate.AppendNumbered(nil, h, command))
 		return &r, err
-	}
-	if !c.inLoop {
-		p.Site <<= operation
 	}
 	if c.named {
 		ctx = session.WithName(ctx, c.key(operation))

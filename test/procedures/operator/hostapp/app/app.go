@@ -25,6 +25,7 @@ func Run(args []string, log io.Writer) error {
 	state := table{}
 	cfg := host.Config{State: host.InMemory(state), TickInterval: 50 * time.Millisecond}
 	cfg.ElectionTicks, cfg.HeartbeatTicks, cfg.Limits.SegmentBytes = 10, 1, 1<<20
+	cfg.ServeBackups = true
 	cfg.AddFlags(flags)
 	cfg.AddWitnessFlag(flags, witness.Provider{})
 	address := flags.String("http", "", "host:port of the HTTP API (required)")
