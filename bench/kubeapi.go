@@ -41,7 +41,8 @@ type apiServer struct {
 func (b *testbed) startAPIServer(ctx context.Context, endpoints []string) (*apiServer, error) {
 	binary := os.Getenv(apiServerVariable)
 	if binary == "" {
-		return nil, fmt.Errorf("set %s to the path of kube-apiserver, or run \"make bench-kube\"",
+		return nil, fmt.Errorf("set %s to the path of kube-apiserver, or run "+
+			"\"make suite NAME=bench-kube\"",
 			apiServerVariable)
 	}
 	addresses, err := procs.FreePorts(1)

@@ -17,7 +17,7 @@ import (
 // and have bootstrapped an empty cluster with the same ID.
 func TestPodsKeepTheLastCopy(t *testing.T) {
 	if !*withPods {
-		t.Skip("takes half a minute; run make test-pods")
+		t.Skip("takes half a minute; run make suite NAME=test-pods")
 	}
 	if os.Getenv(programVariable) == "" {
 		t.Setenv(programVariable, build(t))

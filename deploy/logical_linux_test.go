@@ -19,7 +19,7 @@ type tenantSet struct{ *set }
 // newTenantSet reports false if the test has run in another process instead.
 func newTenantSet(t *testing.T) (s tenantSet, ok bool) {
 	if !*withPods {
-		t.Skip("takes half a minute; run make test-pods")
+		t.Skip("takes half a minute; run make suite NAME=test-pods")
 	}
 	if os.Getenv(programVariable) == "" {
 		t.Setenv(programVariable, build(t))

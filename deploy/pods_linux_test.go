@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 // no write.
 func TestPodsComeAndGo(t *testing.T) {
 	if !*withPods {
-		t.Skip("takes a minute; run make test-pods")
+		t.Skip("takes a minute; run make suite NAME=test-pods")
 	}
 	if os.Getenv(programVariable) == "" {
 		t.Setenv(programVariable, build(t))

@@ -18,7 +18,7 @@ import (
 // every member has the archived data.
 func TestPodsBeginWithAnArchive(t *testing.T) {
 	if !*withPods {
-		t.Skip("takes half a minute; run make test-pods")
+		t.Skip("takes half a minute; run make suite NAME=test-pods")
 	}
 	if os.Getenv(programVariable) == "" {
 		t.Setenv(programVariable, build(t))

@@ -40,7 +40,7 @@ func (s *tally) Snapshot(w io.Writer) error { _, err := w.Write(s.applied); retu
 func (s *tally) Restore(r io.Reader) error  { _, err := io.ReadFull(r, s.applied); return err }
 
 // TestKilledLeadersCountOnce checks exactly-once application while clients retry and one leader
-// after another crashes and restarts. "make fault-exactly-once" runs it at full size.
+// after another crashes and restarts. "make suite NAME=fault-exactly-once" runs it at full size.
 func TestKilledLeadersCountOnce(t *testing.T) {
 	testrun.RequireE2E(t)
 	t.Parallel()

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Tests the arm64 build under qemu-user, on Linux on amd64. Run it as "make test-arm64", which
-# builds the images and passes the packages whose unit tests run.
+# Tests the arm64 build under qemu-user, on Linux on amd64. Run it as "make suite NAME=test-arm64",
+# which builds the images and passes the packages whose unit tests run.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 go=${GO:-go}

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Runs fuzz targets one after another, and prints one line for each. Run it as "make fuzz".
+# Runs fuzz targets one after another, and prints one line for each. Run it as
+# "make suite NAME=fuzz".
 #
 # "go test -fuzz" instruments every dependency, and the fuzzer scans all coverage counters after
 # each input. With gRPC and Pebble linked in, that scan takes far longer than a parser does. This

@@ -31,7 +31,12 @@ fi
 # Prepare all files before anything is pushed. Binaries of an earlier build must not be packaged.
 out=dist/release
 rm -rf "$out" dist/chart dist/kvorum-* dist/etcd* dist/shell-*
-make packages images-all bin/helm bin/crane bin/cyclonedx-gomod
+make packages images ALL=1
+CGO_ENABLED=0 go build -C kubernetes/chart -o "$PWD/bin/helm" helm.sh/helm/v4/cmd/helm
+for tool in github.com/google/go-containerregistry/cmd/crane@v0.22.1 \
+  github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0; do
+  CGO_ENABLED=0 GOBIN="$PWD/bin" go install "$tool"
+done
 echo "$notes" >dist/release-notes.md
 cp -r dist/packages "$out"
 rm "$out/SHA256SUMS"

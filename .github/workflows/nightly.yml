@@ -14,20 +14,21 @@ jobs:
       fail-fast: false
       matrix:
         target:
-          - ci-full
-          - race-all
-          - vulncheck
-          - newest-dependencies
-          - drills
-          - fault-operator
+          - suite NAME=ci-full
+          - suite NAME=race-all
+          - suite NAME=vulncheck
+          - suite NAME=newest-dependencies
+          - suite NAME=drills
+          - suite NAME=fault-operator
           - sim SEEDS=10000
-          - sim-machines SEEDS=1500 ARGS=-sim.replays=100
-          - explore
-          - mutants
-          - test-robustness-mutants
-          - test-pods
-          - test-kube-storage
-          - test-kube-cluster test-kube-migration
+          - suite NAME=sim-machines SEEDS=1500 ARGS=-sim.replays=100
+          - suite NAME=test-disks
+          - suite NAME=explore
+          - suite NAME=mutants
+          - suite NAME=test-robustness-mutants
+          - suite NAME=test-pods
+          - suite NAME=test-kube-storage
+          - suite NAME=test-kube-cluster,test-kube-migration
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     steps:
@@ -35,7 +36,7 @@ jobs:
         with:
           fetch-depth: 0 # the upgrade tests build earlier releases
       - name: Install promtool, which tests the alerts
-        if: matrix.target == 'ci-full'
+        if: matrix.target == 'suite NAME=ci-full'
         run: sudo apt-get update && sudo apt-get install -y --no-install-recommends prometheus
       - uses: ./.github/actions/make
         with:
@@ -59,7 +60,7 @@ jobs:
           kubernetes-{server,node,client}=1.34.3 coredns
       - uses: ./.github/actions/make
         with:
-          args: test-deploy-${{ matrix.part }} KUBEADM=/tmp/kube/bin
+          args: suite NAME=test-deploy-${{ matrix.part }} KUBEADM=/tmp/kube/bin
 
   robustness:
     runs-on: ubuntu-24.04
@@ -70,7 +71,7 @@ jobs:
           fetch-depth: 0 # one scenario builds the previous release
       - uses: ./.github/actions/make
         with:
-          args: test-robustness RUNS=100
+          args: suite NAME=test-robustness RUNS=100
       - name: Collect the histories, which a seed does not reproduce
         if: failure()
         run: sudo sh -c 'tar -czSf robustness.tar.gz /tmp/kvorum-robustness-*'
@@ -100,7 +101,7 @@ jobs:
           path: ~/.cache/go-build/fuzz
           key: fuzz-${{ matrix.shard }}-${{ github.run_id }}
           restore-keys: fuzz-${{ matrix.shard }}-
-      - run: make fuzz FUZZTIME=5m SHARD=${{ matrix.shard }}/4
+      - run: make suite NAME=fuzz FUZZTIME=5m SHARD=${{ matrix.shard }}/4
       - name: Keep the inputs that the fuzzer found
         if: failure()
         uses: actions/upload-artifact@v7
@@ -113,7 +114,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-e2e, race, sim]
+        target: [suite NAME=test-e2e, race, sim]
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 90
     steps:

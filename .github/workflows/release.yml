@@ -10,7 +10,7 @@ permissions:
 env:
   REGISTRY: ${{ vars.REGISTRY }}
 
-# "make rehearse" runs these jobs locally, and sets REHEARSAL.
+# "make suite NAME=rehearse" runs these jobs locally, and sets REHEARSAL.
 jobs:
   inputs:
     runs-on: ubuntu-24.04
@@ -28,7 +28,7 @@ jobs:
     needs: inputs
     strategy:
       matrix:
-        target: [ci-full, drills, test-kube-storage]
+        target: [suite NAME=ci-full, suite NAME=drills, suite NAME=test-kube-storage]
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     steps:

@@ -47,13 +47,13 @@ func TestCommandsAreDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	if strings.ReplaceAll(string(got), "\r\n", "\n") != want {
-		t.Error("docs/reference/cli.md is out of date: run make docs")
+		t.Error("docs/reference/cli.md is out of date: run make generate")
 	}
 }
 
 const cliIntro = `# Command-line reference
 
-This page is generated from the commands by "make docs". "kvorum COMMAND --help" prints the same
+This page is generated from the commands by "make generate". "kvorum COMMAND --help" prints the same
 text. For the flags of a member, see [Configuration](configuration.md).
 
 etcdctl's "move-leader" also works, but is not listed.

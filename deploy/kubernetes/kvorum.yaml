@@ -1,4 +1,4 @@
-# A three-member cluster, generated from deploy/chart by "make manifest". Build the image
+# Three members, generated from deploy/chart by "make generate". Build the image
 # (make images), and set its name below. Create the certificate that protects the peer port, with
 # your namespace in place of "default", and then the cluster:
 #

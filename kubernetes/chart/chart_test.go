@@ -118,7 +118,7 @@ func decode(t *testing.T, file, document string) (object, bool) {
 }
 
 // manifestHead is the usage comment at the top of the manifest.
-const manifestHead = `# A three-member cluster, generated from deploy/chart by "make manifest". Build the image
+const manifestHead = `# Three members, generated from deploy/chart by "make generate". Build the image
 # (make images), and set its name below. Create the certificate that protects the peer port, with
 # your namespace in place of "default", and then the cluster:
 #
@@ -154,7 +154,7 @@ tls: {peerSecret: kvorum-peer}, flags: {peer-skip-client-san-verification: true}
 	}
 	have, err := os.ReadFile(manifest)
 	if err != nil || string(have) != want {
-		t.Errorf("%s does not match the rendered chart: run make manifest (%v)", manifest, err)
+		t.Errorf("%s does not match the rendered chart: run make generate (%v)", manifest, err)
 	}
 }
 

@@ -1,3 +1,3 @@
 // Package chart tests the Helm chart in deploy/chart and generates the plain manifest in
-// deploy/kubernetes from it (make manifest).
+// deploy/kubernetes from it (make generate).
 package chart

@@ -1,4 +1,4 @@
 // Package cluster tests the manifests against a real Kubernetes API server, controller manager and
 // scheduler, with a Kvorum cluster as their storage. A fake kubelet runs the pods as local
-// processes. Run it with "make test-kube-cluster".
+// processes. Run it with "make suite NAME=test-kube-cluster".
 package cluster

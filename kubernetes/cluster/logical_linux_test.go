@@ -23,7 +23,7 @@ import (
 // few seconds, and is moved to three other machines under load.
 func TestLogicalClusters(t *testing.T) {
 	if *programs == "" {
-		t.Skip("needs kube-apiserver; run make test-kube-logical")
+		t.Skip("needs kube-apiserver; run make suite NAME=test-kube-logical")
 	}
 	addresses, err := procs.HostAddresses(6)
 	must(t, err)

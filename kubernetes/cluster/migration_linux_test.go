@@ -40,7 +40,7 @@ const (
 // of a retrying client may fail, no write may be lost, and informers must match a fresh list.
 func TestRollingMigration(t *testing.T) {
 	if *programs == "" || *etcdBinary == "" {
-		t.Skip("needs kube-apiserver and etcd; run make test-kube-migration")
+		t.Skip("needs kube-apiserver and etcd; run make suite NAME=test-kube-migration")
 	}
 	p := &plane{t: t, dir: t.TempDir()}
 	p.config = p.file("kubeconfig")

@@ -43,7 +43,7 @@ type plane struct {
 func startPlane(t *testing.T) *plane {
 	t.Helper()
 	if *programs == "" {
-		t.Skip("needs the Kubernetes binaries; run make test-kube-cluster")
+		t.Skip("needs the Kubernetes binaries; run make suite NAME=test-kube-cluster")
 	}
 	if !fakekubelet.Isolate(t, testTimeout) {
 		return nil

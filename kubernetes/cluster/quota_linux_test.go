@@ -48,7 +48,7 @@ resources:
 // kind of kubectl delete must work although the quota has no byte left.
 func TestFullQuota(t *testing.T) {
 	if *programs == "" {
-		t.Skip("needs the Kubernetes binaries; run make test-kube-quota")
+		t.Skip("needs the Kubernetes binaries; run make suite NAME=test-kube-quota")
 	}
 	for _, encoding := range []string{"json", "cbor", "encrypted"} {
 		t.Run(encoding, func(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 // with pods. Each flood must be stopped and named, and its objects must remain usable.
 func TestFullQuotaWithShares(t *testing.T) {
 	if *programs == "" {
-		t.Skip("needs the Kubernetes binaries; run make test-kube-quota")
+		t.Skip("needs the Kubernetes binaries; run make suite NAME=test-kube-quota")
 	}
 	for _, encoding := range []string{"json", "cbor", "encrypted"} {
 		t.Run(encoding, func(t *testing.T) {

@@ -43,7 +43,7 @@ type soak struct {
 // first member keeps growing. That member is never restarted, which would hide a leak.
 func TestSoak(t *testing.T) {
 	if *programs == "" || *soakFor == 0 {
-		t.Skip("needs kube-apiserver; run make soak")
+		t.Skip("needs kube-apiserver; run make suite NAME=soak")
 	}
 	s := startSoak(t)
 	chart := filepath.Join(*bin, "soak.svg")

@@ -37,7 +37,7 @@ func shellFiles(in inputs) ([]file, error) {
 	} {
 		data, err := os.ReadFile(filepath.Join(in.dist, "shell-linux-"+in.arch, path))
 		if err != nil {
-			return nil, fmt.Errorf("%w: delete dist/shell-*, and run make images-all", err)
+			return nil, fmt.Errorf("%w: delete dist/shell-*, and run make images ALL=1", err)
 		}
 		path = strings.TrimSuffix(path, "-static")
 		files = append(files, file{path: path, mode: mode, data: data})

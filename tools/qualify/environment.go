@@ -19,13 +19,19 @@ var (
 // stepEnvironment returns the environment without the Makefile's variables. The record has only a
 // step's command, so a variable such as RUNS would narrow the step without a trace.
 func (c checkout) stepEnvironment() ([]string, error) {
-	makefile, err := os.ReadFile(c.path("Makefile"))
+	names, err := c.git("ls-files", "Makefile", "*.mk")
 	if err != nil {
 		return nil, err
 	}
 	variables := slices.Clone(unexpanded)
-	for _, match := range expansion.FindAllStringSubmatch(string(makefile), -1) {
-		variables = append(variables, match[1])
+	for _, name := range names {
+		makefile, err := os.ReadFile(c.path(name))
+		if err != nil {
+			return nil, err
+		}
+		for _, match := range expansion.FindAllStringSubmatch(string(makefile), -1) {
+			variables = append(variables, match[1])
+		}
 	}
 	return slices.DeleteFunc(os.Environ(), func(setting string) bool {
 		name, _, _ := strings.Cut(setting, "=")

@@ -3,6 +3,7 @@ package main
 import (
 	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -248,11 +249,12 @@ func TestManualShowsTheRecord(t *testing.T) {
 	}
 }
 
-func TestEveryStepHasAMakeTarget(t *testing.T) {
-	makefile, err := os.ReadFile("../../Makefile")
+func TestEveryStepIsASuite(t *testing.T) {
 	for _, s := range steps {
-		if !strings.Contains(string(makefile), "\n"+s.args[0]+":") {
-			t.Errorf("%s: the Makefile has no target %s (%v)", s.name, s.args[0], err)
+		cmd := exec.Command("make", append([]string{"-C", "../..", "-n"}, s.args...)...)
+		out, err := cmd.CombinedOutput()
+		if err != nil || strings.Contains(string(out), "unknown suite") {
+			t.Errorf("%s: %v\n%s", s.command(), err, out)
 		}
 	}
 }

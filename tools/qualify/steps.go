@@ -24,6 +24,11 @@ type measure struct{ unit, pattern string }
 
 func (s step) command() string { return "make " + strings.Join(s.args, " ") }
 
+// row returns the arguments of make that run a row of test/suites.mk.
+func row(name string, variables ...string) []string {
+	return append([]string{"suite", "NAME=" + name}, variables...)
+}
+
 func matching(all []step, pattern *regexp.Regexp) []step {
 	return slices.DeleteFunc(slices.Clone(all), func(s step) bool {
 		return !pattern.MatchString(s.name)
@@ -35,62 +40,62 @@ func subtests(unit, test string) measure { return measure{unit, `^    --- PASS: 
 
 // steps is a qualification. The benchmarks come last, when the machine has nothing else to do.
 var steps = slices.Concat(suites, fuzzing(), []step{{
-	name: "soak", suite: "[Soak test](#soak-test)", args: []string{"soak", "DURATION=2h"},
+	name: "soak", suite: "[Soak test](#soak-test)", args: row("soak", "DURATION=2h"),
 	measures: []measure{{"faults", `: round \d+: `}},
 }}, benchmarks())
 
 var suites = []step{{
 	name: "robustness", suite: "[etcd's robustness tests](#etcds-robustness-tests)",
-	args: []string{"test-robustness"}, measures: []measure{subtests("scenarios", "TestRobustness")},
+	args: row("test-robustness"), measures: []measure{subtests("scenarios", "TestRobustness")},
 	maySkip: "TestRobustnessAcrossArchitectures",
 }, {
 	name: "robustness-mutants", suite: "The same tests reject builds with bugs",
-	args:     []string{"test-robustness-mutants"},
+	args:     row("test-robustness-mutants"),
 	measures: []measure{subtests("builds", "TestMutantsFail")},
 }, {
-	name: "etcd-e2e", suite: "etcd's end-to-end tests", args: []string{"test-etcd-e2e"},
+	name: "etcd-e2e", suite: "etcd's end-to-end tests", args: row("test-etcd-e2e"),
 	measures: []measure{
 		{"tests", `^ +all +(\d+) `},
 		{"[listed exceptions](../../test/etcd/etcdsuite/README.md)", `^ +all +\d+ +(\d+) `},
 	},
 }, {
 	name: "kube-storage", suite: "The Kubernetes API server's storage tests",
-	args: []string{"test-kube-storage"}, measures: []measure{{"tests", `^--- PASS: `}},
+	args: row("test-kube-storage"), measures: []measure{{"tests", `^--- PASS: `}},
 }, {
 	name: "applications", suite: "[Applications and clients](../guides/applications.md)",
-	args:     []string{"test-applications", "ARGS=-write-docs"},
+	args:     row("test-applications", "ARGS=-write-docs"),
 	measures: []measure{subtests("setups", "TestApplications")},
 }, {
 	name: "explore", suite: "Exhaustive search, and its mutants with controls",
-	args: []string{"explore"},
+	args: row("explore"),
 	measures: []measure{
 		{"searches", `^ +--- PASS: Test(?:Histories/\S+/|EveryOrder/)`},
 		subtests("mutants", "TestMutants"),
 	},
 }, {
-	name: "model", suite: "Model of the witness protocol", args: []string{"model"},
+	name: "model", suite: "Model of the witness protocol", args: row("model"),
 	measures: []measure{{"models", `^ok  `}, {"traps", `^trap  `}},
 }, {
 	name: "simulation", suite: "Simulation of 2,000 seeds, and its mutants with controls",
-	args: []string{"test-sim", "SEEDS=2000", "ARGS=-v"}, maySkip: "TestUpstreamBugs",
+	args: row("test-sim", "SEEDS=2000", "ARGS=-v"), maySkip: "TestUpstreamBugs",
 	measures: []measure{{"mutants", `^    --- PASS: Test\w*Mutants/`}},
 }, {
-	name: "sweep", suite: "[Sweep of storage errors](#storage-errors)", args: []string{"sim-sweep"},
+	name: "sweep", suite: "[Sweep of storage errors](#storage-errors)", args: row("sim-sweep"),
 	measures: []measure{
 		{"runs", `^(\d+) runs in `},
 		{"sites", `^\d+ stories have (\d+) sites`},
 		{"expected panics", `(\d+) ended in an expected panic`},
 	},
 }, {
-	name: "drills", suite: "Drills of the manual's procedures", args: []string{"drills", "ARGS=-v"},
+	name: "drills", suite: "Drills of the manual's procedures", args: row("drills", "ARGS=-v"),
 	measures: []measure{{"cells", `^ *\d+/\d+ ok `}},
 	maySkip:  "TestRestoreManyTenants|TestSimulatedDrills",
 }, {
-	name: "floods", suite: "Generated floods of Kubernetes resources", args: []string{"test-floods"},
+	name: "floods", suite: "Generated floods of Kubernetes resources", args: row("test-floods"),
 	measures: []measure{subtests("floods", "TestGeneratedFloods")},
 }, {
 	name: "flood-demonstration", suite: "A flood under a real API server, as in the README",
-	args: []string{"test-flood-demonstration"},
+	args: row("test-flood-demonstration"),
 	measures: []measure{
 		{"renewals", `^kvorum: lease renewals: (\d+) `},
 		{"pods", `^kvorum: pods created: (\d+) `},
@@ -98,19 +103,19 @@ var suites = []step{{
 		{"of these on etcd", `^etcd: .*: (\d+) of `},
 	},
 }, {
-	name: "power", suite: "Power loss under load", args: []string{"fault-power", "CYCLES=200"},
+	name: "power", suite: "Power loss under load", args: row("fault-power", "CYCLES=200"),
 	measures: []measure{{"cycles", `: (\d+) cycles, `}, {"power cuts", ` (\d+) member kills`}},
 }, {
 	name: "upgrade", suite: "Upgrades and rollbacks from every release",
-	args: []string{"test-upgrade", "KVORUM_TEST_FULL=1"}, maySkip: "TestHost",
+	args: row("test-upgrade", "KVORUM_TEST_FULL=1"), maySkip: "TestHost",
 	measures: []measure{subtests("releases", "TestUpgrade")},
 }, {
 	name: "upgrade-host", suite: "Upgrades of programs on `host`",
-	args:     []string{"test-upgrade-host"},
+	args:     row("test-upgrade-host"),
 	measures: []measure{subtests("releases", "TestHost")},
 }, {
 	name: "systemd", suite: "[The Debian package](#deployments) under systemd",
-	args:     []string{"test-deploy-systemd"},
+	args:     row("test-deploy-systemd"),
 	measures: []measure{{"scenarios", `ALL STEPS PASSED`}},
 }}
 
@@ -120,7 +125,7 @@ func fuzzing() (parts []step) {
 	for i := 1; i <= shards; i++ {
 		parts = append(parts, step{
 			name: fmt.Sprint("fuzz-", i), suite: "Fuzzing, one minute for each target",
-			args: []string{"fuzz", "FUZZTIME=1m", "WORKERS=1", fmt.Sprintf("SHARD=%d/%d", i, shards)},
+			args: row("fuzz", "FUZZTIME=1m", "WORKERS=1", fmt.Sprintf("SHARD=%d/%d", i, shards)),
 			measures: []measure{
 				{"targets", `^ok  `},
 				{"inputs", `^ok  \S+ (\d+) inputs`},
@@ -138,7 +143,7 @@ func benchmarks() (parts []step) {
 	} {
 		parts = append(parts, step{
 			name: fmt.Sprint("bench-", i+1), suite: "[Benchmarks](performance.md)",
-			args:     []string{"bench-headline", "ARGS=--only=" + names},
+			args:     row("bench-headline", "ARGS=--only="+names),
 			measures: []measure{{"workloads", `^ *\d+s  \S+ completed$`}},
 		})
 	}

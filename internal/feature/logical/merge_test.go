@@ -11,7 +11,8 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// The tests whose names begin with TestDecision are the tables of "make mutation-decisions".
+// The tests whose names begin with TestDecision are the tables of
+// "make suite NAME=mutation-decisions".
 
 // merge returns the outcome for a divergence, and the entry that the catalog records.
 func merge(t *testing.T, o *observation, d divergence) (mergeOutcome, *Entry) {

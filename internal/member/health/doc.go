@@ -14,6 +14,6 @@
 //
 // To add a finding, add its code and row to table.go, and return an Observation from the component
 // that detects the condition. Only a condition that involves several members needs a rule in
-// assess.go. "make docs" regenerates docs/reference/health.md. TestEveryCodeIsTested fails until a
-// test causes the condition and follows its remedy.
+// assess.go. "make generate" regenerates docs/reference/health.md. TestEveryCodeIsTested fails
+// until a test causes the condition and follows its remedy.
 package health

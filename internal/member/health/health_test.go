@@ -558,6 +558,6 @@ func TestFindingsAreDocumented(t *testing.T) {
 			t.Fatal(err)
 		}
 	} else if page != want {
-		t.Error("docs/reference/health.md is out of date: run make docs")
+		t.Error("docs/reference/health.md is out of date: run make generate")
 	}
 }

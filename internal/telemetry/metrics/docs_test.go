@@ -74,7 +74,7 @@ func referenceRows(t *testing.T) map[string]string {
 
 // TestMetricsAreDocumented generates the type, the labels and the description of each metric in
 // docs/reference/metrics.md. The page determines only the order and the sections, so to document a
-// metric, add a row with its name and run make docs.
+// metric, add a row with its name and run make generate.
 func TestMetricsAreDocumented(t *testing.T) {
 	const path, leftOut = "../../../docs/reference/metrics.md", "\n## Left out\n"
 	data, err := os.ReadFile(path)
@@ -95,7 +95,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 		})
 	for name := range rows {
 		if !strings.HasPrefix(name, "go_") && !strings.HasPrefix(name, "process_") {
-			t.Errorf("docs/reference/metrics.md lacks %s: add a row, and run make docs", name)
+			t.Errorf("docs/reference/metrics.md lacks %s: add a row, and run make generate", name)
 		}
 	}
 	if *writeDocs {
@@ -103,6 +103,6 @@ func TestMetricsAreDocumented(t *testing.T) {
 			t.Fatal(err)
 		}
 	} else if page != want {
-		t.Error("docs/reference/metrics.md is out of date: run make docs")
+		t.Error("docs/reference/metrics.md is out of date: run make generate")
 	}
 }

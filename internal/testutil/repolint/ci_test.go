@@ -28,12 +28,35 @@ func TestQuarantineEntries(t *testing.T) {
 	}
 }
 
-// makeCommand matches a make command in a code span, a quotation or a line of a script.
+// makeCommand matches a make command in a code span, a quotation or a line of a script. Its groups
+// are the target and the names of suites.
 var makeCommand = regexp.MustCompile("(?m)(?:[`\"]|^(?:    |\t| *- run: ))make ([a-z][a-z0-9-]+)" +
-	"(?:[`\"]|$| +[#A-Z])")
+	"(?:[`\"]|$| NAME=([a-z0-9,-]+)| +[#A-Z])")
+
+// suiteRow matches the start of a row of suites. Its groups are the description and the name.
+var suiteRow = regexp.MustCompile(`(?m)^(## .*\n)?(?:define )?suite\.([a-z0-9-]+)`)
+
+func TestMakefileIsShort(t *testing.T) {
+	const maxTargets = 20
+	table := readFile(t, "test/suites.mk")
+	rule := regexp.MustCompile(`(?m)^[^.#\s][^\s=]*:( |$)`)
+	if n := len(rule.FindAllString(readFile(t, "Makefile")+table, -1)); n > maxTargets {
+		t.Errorf("the Makefile has %d targets, and the limit is %d: add a row to test/suites.mk "+
+			"instead", n, maxTargets)
+	}
+	for _, row := range suiteRow.FindAllStringSubmatch(table, -1) {
+		if row[1] == "" {
+			t.Errorf("test/suites.mk: %s has no description", row[2])
+		}
+	}
+}
 
 func TestMentionedMakeTargetsExist(t *testing.T) {
 	makefile := readFile(t, "Makefile")
+	suites := make(map[string]bool)
+	for _, row := range suiteRow.FindAllStringSubmatch(readFile(t, "test/suites.mk"), -1) {
+		suites[row[2]] = true
+	}
 	count := 0
 	for _, suffix := range []string{".md", ".yml", ".yaml", ".go", ".js"} {
 		for _, p := range files(t, suffix) {
@@ -45,6 +68,11 @@ func TestMentionedMakeTargetsExist(t *testing.T) {
 				count++
 				if !strings.Contains(makefile, "\n"+match[1]+":") {
 					t.Errorf("%s: the Makefile has no target %s", p, match[1])
+				}
+				for name := range strings.SplitSeq(match[2], ",") {
+					if match[1] == "suite" && name != "" && !suites[name] {
+						t.Errorf("%s: test/suites.mk has no row %s", p, name)
+					}
 				}
 			}
 		}

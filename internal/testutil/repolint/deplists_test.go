@@ -62,7 +62,7 @@ func formatDependencies(all map[string]listedPackage, dir string, roots []string
 		}
 	}
 	var text strings.Builder
-	fmt.Fprintf(&text, "# Dependencies of %s. \"make docs\" regenerates this file.\n",
+	fmt.Fprintf(&text, "# Dependencies of %s. \"make generate\" regenerates this file.\n",
 		path.Join(module, dir))
 	counts := make(map[string]int)
 	for _, d := range slices.Sorted(maps.Keys(deps)) {
@@ -106,11 +106,11 @@ func TestDependencyLists(t *testing.T) {
 	for file, text := range want {
 		have, _ := os.ReadFile(filepath.Join(root, file)) // a missing file differs too
 		if string(have) != text {
-			t.Errorf("%s is outdated: run \"make docs\", and review the diff", file)
+			t.Errorf("%s is outdated: run \"make generate\", and review the diff", file)
 		}
 	}
 	if entries, _ := os.ReadDir(filepath.Join(root, dependencyLists)); len(entries) != len(want) {
-		t.Errorf("%s has %d files, want %d: run \"make docs\"", dependencyLists, len(entries),
+		t.Errorf("%s has %d files, want %d: run \"make generate\"", dependencyLists, len(entries),
 			len(want))
 	}
 }

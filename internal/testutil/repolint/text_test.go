@@ -17,7 +17,7 @@ var machinePath = regexp.MustCompile(`(^|[^\w./~-])(/` + `(home|root|Users|work|
 func TestNoMachineSpecificPaths(t *testing.T) {
 	var all []string
 	for _, suffix := range []string{
-		".go", ".md", ".yaml", ".yml", ".txt", ".sh", "Makefile", "run", ".mod",
+		".go", ".md", ".yaml", ".yml", ".txt", ".sh", "Makefile", ".mk", "run", ".mod",
 	} {
 		all = append(all, files(t, suffix)...)
 	}

@@ -1,9 +1,11 @@
 // Package testrun decides which tests of the main module run, and how they share the machine.
 //
 //   - End-to-end tests run whole clusters or programs over real sockets, and wait for real
-//     timeouts. "go test ./..." skips them, and "make test-e2e" and every CI run include them; see
+//     timeouts. "go test ./..." skips them, and "make suite NAME=test-e2e" and every CI run include
+// them; see
 //     [RequireE2E].
-//   - The slowest tests, seeds and rounds run only if KVORUM_TEST_FULL is set, as "make test-full"
+//   - The slowest tests, seeds and rounds run only if KVORUM_TEST_FULL is set, as
+// "make suite NAME=test-full"
 //     and ".ci/run --full" do. Every suite keeps a bounded part in the ordinary run; see
 //     [RequireFull] and [Size].
 //   - The go command runs only one package per core, so tests that mostly wait for timeouts would
@@ -12,8 +14,8 @@
 //     simulated crash, spend up to a quarter of their time on garbage collection; see
 //     [CollectLess].
 //
-// Package testrun runs h2spec, the HTTP/2 conformance suite, from a test. "make test-http2" builds
-// the program and passes its path in the flag -h2spec.
+// Package testrun runs h2spec, the HTTP/2 conformance suite, from a test.
+// "make suite NAME=test-http2" builds the program and passes its path in the flag -h2spec.
 //
 // The package starts no goroutines.
 package testrun

@@ -14,7 +14,7 @@ func IsFull() bool { return os.Getenv(fullVariable) != "" }
 func RequireFull(t testing.TB) {
 	t.Helper()
 	if !IsFull() {
-		t.Skip("slow; set " + fullVariable + "=1 or run make test-full")
+		t.Skip("slow; set " + fullVariable + "=1 or run make suite NAME=test-full")
 	}
 }
 

@@ -9,13 +9,14 @@ import (
 	"testing"
 )
 
-var program = flag.String("h2spec", "", "path of the h2spec program; see make test-http2")
+var program = flag.String("h2spec", "",
+	"path of the h2spec program; see make suite NAME=test-http2")
 
 // RequireH2Spec skips the test unless -h2spec is set.
 func RequireH2Spec(t *testing.T) {
 	t.Helper()
 	if *program == "" {
-		t.Skip("SKIPPED: pass -args -h2spec=PROGRAM, or run make test-http2")
+		t.Skip("SKIPPED: pass -args -h2spec=PROGRAM, or run make suite NAME=test-http2")
 	}
 }
 

@@ -1,7 +1,7 @@
 // Package explore checks what Kvorum adds to Raft by exhaustive search. It runs the real core.Core,
 // core.LogWriter and core.Applier of each member, with asynchronous writes and crashes, and checks
 // the invariants after every step. docs/internals/raft-extensions.md has the bounds and the
-// results. The searches are this package's tests; "make explore" runs the long ones.
+// results. The searches are this package's tests; "make suite NAME=explore" runs the long ones.
 //
 // The parts, from the bottom up:
 //

@@ -16,7 +16,7 @@ var budget = flag.Int("explore.steps", 0,
 
 var depth = flag.Uint("explore.depth", 0, "deepen each search to at least this depth")
 
-// publishedBudget is the -explore.steps of "make explore".
+// publishedBudget is the -explore.steps of "make suite NAME=explore".
 const publishedBudget = 1_500_000
 
 // publishedDepths raises the searches whose mutants lie beyond publishedBudget.
@@ -113,7 +113,7 @@ func TestEveryOrder(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint(c.history, c.events), func(t *testing.T) {
 			if c.budget > *budget {
-				t.Skip("only with a higher -explore.steps; see make explore")
+				t.Skip("only with a higher -explore.steps; see make suite NAME=explore")
 			}
 			h := histories[slices.IndexFunc(histories, func(h history) bool {
 				return h.name == c.history

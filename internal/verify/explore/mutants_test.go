@@ -169,7 +169,7 @@ var (
 // to the same depth, on the unchanged core. If that fails too, the mutant has shown nothing.
 func TestMutants(t *testing.T) {
 	if !*runMutants {
-		t.Skip("only with -explore.mutants; see make explore")
+		t.Skip("only with -explore.mutants; see make suite NAME=explore")
 	}
 	binary := sourcepatch.Build(t, moduleRoot, patches())
 	for _, m := range mutants {

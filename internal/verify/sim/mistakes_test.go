@@ -7,7 +7,7 @@ import (
 )
 
 func TestMistakes(t *testing.T) {
-	testrun.RequireFull(t) // CI runs it with "make test-sim"
+	testrun.RequireFull(t) // CI runs it with "make suite NAME=test-sim"
 	r := mustRun(t, Options{
 		Seed: 1, Count: 100, Mistakes: true, VerifyReplay: true, KeepGoing: true,
 	})

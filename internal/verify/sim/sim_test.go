@@ -67,7 +67,8 @@ func wantClean(t *testing.T, o Options, r Report) {
 }
 
 // TestSeeds checks that every seed passes, and that the seeds reach every counter that is not too
-// rare for their number. The counters are checked from 300 seeds on, as in "make test-sim".
+// rare for their number. The counters are checked from 300 seeds on, as in
+// "make suite NAME=test-sim".
 func TestSeeds(t *testing.T) {
 	o := inProcesses(t, Options{Seed: *firstSeed, Count: *seedCount, KeepGoing: true})
 	r := mustRun(t, o)
@@ -236,7 +237,7 @@ func mustCatch(t *testing.T, name, bug string, o Options) RunResult {
 // TestMutants checks that each mutant is caught within its number of seeds, and that the failing
 // seed passes without the bug.
 func TestMutants(t *testing.T) {
-	testrun.RequireFull(t) // CI runs it with "make test-sim"
+	testrun.RequireFull(t) // CI runs it with "make suite NAME=test-sim"
 	if len(mutants) < 8 {
 		t.Errorf("only %d mutants", len(mutants))
 	}
@@ -267,7 +268,7 @@ func TestInvalidOptions(t *testing.T) {
 
 // TestMaxMembers runs a group of the maximum size.
 func TestMaxMembers(t *testing.T) {
-	testrun.RequireFull(t) // CI runs it with "make test-sim"
+	testrun.RequireFull(t) // CI runs it with "make suite NAME=test-sim"
 	o := Options{Seed: 1, Count: 2, Members: MaxMembers, Store: StoreMemory}
 	r := mustRun(t, o)
 	wantClean(t, o, r)

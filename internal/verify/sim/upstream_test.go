@@ -26,7 +26,7 @@ const maxSearchTime = time.Hour
 // seeds and the CPU time that it took. CI runs only the recorded seeds, in TestSourceMutants.
 func TestUpstreamBugs(t *testing.T) {
 	if *upstreamSeeds == 0 {
-		t.Skip("slow; run make sim-upstream")
+		t.Skip("slow; run make suite NAME=sim-upstream")
 	}
 	binary := buildMutants(t)
 	fmt.Println("| Mutant | Seeds | CPU time | Violation |\n|---|--:|--:|---|")
@@ -84,7 +84,7 @@ func TestUpstreamBugsAreDocumented(t *testing.T) {
 	}
 	for _, b := range upstreamBugs {
 		if !bytes.Contains(page, []byte("| `"+b.name+"` |")) {
-			t.Errorf("upstream-bugs.md has no row for %s: run make sim-upstream", b.name)
+			t.Errorf("upstream-bugs.md has no row for %s: run make suite NAME=sim-upstream", b.name)
 		}
 	}
 }

@@ -6,10 +6,10 @@
 #   run.sh compose DIST             the compose files, under Docker in a QEMU guest
 #   run.sh kubeadm DIST KUBE        kubeadm and the chart in that guest; KUBE has their programs
 #
-# DIST has the packages, the images and the examples, as "make test-deploy" builds them. QEMU_FLAGS
-# replaces the software emulation, for example with "-accel kvm -smp 2". KERNEL_FLAGS extends
-# the guest's command line. To debug a failure, add a serial port to the first, and set the second to
-# "systemd.debug_shell=ttyS1 systemd.run_failure_action=none".
+# DIST has the packages, the images and the examples, as "make suite NAME=test-deploy" builds them.
+# QEMU_FLAGS replaces the software emulation, for example with "-accel kvm -smp 2". KERNEL_FLAGS
+# extends the guest's command line. To debug a failure, add a serial port to the first, and set the
+# second to "systemd.debug_shell=ttyS1 systemd.run_failure_action=none".
 set -euo pipefail
 test=$1 dist=$(realpath "$2")
 repo=$(realpath "$(dirname "$0")/../../..")

@@ -34,7 +34,7 @@ var archivesFlag = flag.String("images", "",
 const (
 	nativeImage = "kvorum"
 	kvorumImage = "kvorum-etcd"
-	// These two are available only with -images, from "make images-all".
+	// These two are available only with -images, from "make images ALL=1".
 	shellImage   = "kvorum-etcd-shell"
 	bitnamiImage = "kvorum-bitnami-etcd"
 
@@ -100,7 +100,7 @@ func ownImages() []string {
 // isolatedWithShell is like isolated, for a test of the images that have a shell.
 func isolatedWithShell(t *testing.T) bool {
 	if !slices.Contains(ownImages(), shellImage) {
-		t.Skip(`run "make test-deploy-shell"`)
+		t.Skip(`run "make suite NAME=test-deploy-shell"`)
 	}
 	return isolated(t)
 }

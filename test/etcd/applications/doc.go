@@ -14,9 +14,9 @@
 //
 // The suite needs Linux and root, and runs only with -applications:
 //
-//	make test-applications                                 # everything
-//	make test-applications PROGRAMS=Patroni FAULTS=kill SETUPS=plain
-//	make test-applications ARGS=-write-docs                # update docs/guides/applications.md
+//	make suite NAME=test-applications                   # everything
+//	make suite NAME=test-applications PROGRAMS=Patroni FAULTS=kill SETUPS=plain
+//	make suite NAME=test-applications ARGS=-write-docs  # update docs/guides/applications.md
 //
 // install.sh installs the pinned versions into the user's cache directory. It needs micromamba and
 // python3, and for the clients also npm, Maven with a JDK, and cargo. To install a program again,

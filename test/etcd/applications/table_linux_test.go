@@ -88,7 +88,7 @@ func TestPageHasTheResultsOfThePinnedVersions(t *testing.T) {
 		for _, s := range setups {
 			runs := a.cannot == nil || !a.cannot(s)
 			if strings.Contains(table, fmt.Sprintf("| %s | %s |", a, s.name)) != runs {
-				t.Errorf("%s is out of date for %s on %s: run make test-applications "+
+				t.Errorf("%s is out of date for %s on %s: run make suite NAME=test-applications "+
 					"ARGS=-write-docs", page, a, s.name)
 			}
 		}

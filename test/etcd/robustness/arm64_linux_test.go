@@ -68,7 +68,7 @@ func TestMixedArchitectures(t *testing.T) {
 
 // TestRobustnessAcrossArchitectures makes the same moves under etcd's traffic and validation. It
 // requires an idle machine, because that traffic's requests time out after 200 ms, so make
-// test-arm64 omits it.
+// suite NAME=test-arm64 omits it.
 func TestRobustnessAcrossArchitectures(t *testing.T) {
 	native, emulated := architectures(t)
 	s := scenario{

@@ -4,9 +4,9 @@
 // every acknowledged write and the longest pause, a watch of all keys, and a lease that is kept
 // alive. Without flags, the tests run a sample of their cases. To run all of them:
 //
-//	make test-rolling    # every version, size and method; rollbacks; loss of a member; snapshots
-//	make test-patroni    # a migration and a rollback under Patroni and PostgreSQL
-//	make fault-rolling   # 20 seeded migrations, half of them with a kill or a partition
+//	make suite NAME=test-rolling    # every version, size and method; rollbacks; member loss
+//	make suite NAME=test-patroni    # a migration and a rollback under Patroni and PostgreSQL
+//	make suite NAME=fault-rolling   # 20 seeded migrations, half with a kill or a partition
 //
 // The sample mostly waits, so run it with -parallel 8.
 //

@@ -8,8 +8,8 @@
 //
 // The test takes a few minutes and needs Linux, so it runs only with -stacks:
 //
-//	make test-stacks                      # PYTHON selects an interpreter that has grpcio
-//	make test-stacks STACKS='go|python'   # only the stacks that match
+//	make suite NAME=test-stacks                      # PYTHON must have grpcio
+//	make suite NAME=test-stacks STACKS='go|python'   # only the stacks that match
 //
 // node, nginx, haproxy and traefik must be in PATH.
 //

@@ -53,7 +53,7 @@ var phases = []struct {
 
 func TestStacks(t *testing.T) {
 	if *stacksPattern == "" {
-		t.Skip(`needs other programs; run "make test-stacks"`)
+		t.Skip(`needs other programs; run "make suite NAME=test-stacks"`)
 	}
 	for name, password := range map[string]string{"open": "", "auth": "secret"} {
 		t.Run(name, func(t *testing.T) {

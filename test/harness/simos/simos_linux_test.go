@@ -19,7 +19,7 @@ import (
 func TestSimulation(t *testing.T) {
 	const resultsVariable = "SIMOS_REAL_RESULTS"
 	if !Available {
-		t.Skip(`requires the overlay: run "make sim-machines"`)
+		t.Skip(`requires the overlay: run "make suite NAME=sim-machines"`)
 	}
 	if real := os.Getenv(resultsVariable); real != "" {
 		Run(t, 1, func(w *World) {

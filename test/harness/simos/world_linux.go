@@ -49,7 +49,8 @@ type World struct {
 // killed processes never end, so Run does not return: it exits with the status from report.
 func Run(t *testing.T, seed uint64, main func(*World), report func() int) {
 	if !Available || runtime.GOMAXPROCS(0) != 1 {
-		t.Fatal(`the simulation requires its overlay and GOMAXPROCS=1: run "make sim-machines"`)
+		t.Fatal(`the simulation requires its overlay and GOMAXPROCS=1: ` +
+			`run "make suite NAME=sim-machines"`)
 	}
 	cryptotest.SetGlobalRandom(t, seed)
 	time.Local = time.UTC

@@ -59,7 +59,7 @@ type Suite struct {
 func (s Suite) Test(t *testing.T) {
 	switch {
 	case !simos.Available:
-		t.Skip(`requires an overlay of the runtime: run "make sim-machines"`)
+		t.Skip(`requires an overlay of the runtime: run "make suite NAME=sim-machines"`)
 	case *isChild:
 		s.simulate(t, *firstSeed, *onlyStory)
 	case *onlyStory != "" && !s.Accepts(*onlyStory):
@@ -114,7 +114,8 @@ func check(t *testing.T, seed uint64, story string, replay bool) {
 		}
 		return story == shorter
 	})
-	t.Errorf("seed %d: %.3000s\nlog: %s\nreplay: make sim-machines SEED=%[1]d STORY='%[4]s'", seed,
+	t.Errorf("seed %d: %.3000s\nlog: %s\nreplay: "+
+		"make suite NAME=sim-machines SEED=%[1]d STORY='%[4]s'", seed,
 		r.failure, r.save(t, seed, ""), story)
 }
 

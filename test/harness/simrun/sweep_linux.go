@@ -91,7 +91,8 @@ func (s Suite) sweep(t *testing.T, stories []string) {
 			return
 		}
 		failed++
-		t.Errorf("%s: %.600s\nlog: %s\nreplay: make sim-machines STORY='%s' ARGS=-sim.fail=%s",
+		t.Errorf("%s: %.600s\nlog: %s\nreplay: "+
+			"make suite NAME=sim-machines STORY='%s' ARGS=-sim.fail=%s",
 			r.name(), problem, outcome.save(t, sweepSeed, fmt.Sprintf("-%08x", r.hash())),
 			r.in.story, r.fault)
 	})

@@ -115,7 +115,8 @@ func runSeed(t *testing.T, seed uint64, programs binaries) outcome {
 			return broken(again.err) == rule
 		})
 	}
-	t.Errorf("seed %d, step %d: %v\nlogs: %s\nreplay: make fault-operator STEPS='%s'", seed,
+	t.Errorf("seed %d, step %d: %v\nlogs: %s\nreplay: "+
+		"make suite NAME=fault-operator STEPS='%s'", seed,
 		o.steps, o.err, o.logs, s)
 	return o
 }

@@ -44,7 +44,7 @@ type tenant struct {
 // The operator runs no command for a single tenant.
 func TestFleet(t *testing.T) {
 	if *fleetSize == 0 {
-		t.Skip("takes minutes; run make test-tenants")
+		t.Skip("takes minutes; run make suite NAME=test-tenants")
 	}
 	f := &fleet{root: newRoot(t, harness.Config{
 		Size: 3, Program: []string{harness.Release(t, *release), "serve"},

@@ -25,7 +25,7 @@ const counterDir = "test/procedures/upgrade/testdata/counter"
 // protected afterward.
 func TestHost(t *testing.T) {
 	if !*testHost {
-		t.Skip("only with -host; see make test-upgrade-host")
+		t.Skip("only with -host; see make suite NAME=test-upgrade-host")
 	}
 	repo := harness.Builder(t).Repo
 	now := filepath.Join(t.TempDir(), "counter")

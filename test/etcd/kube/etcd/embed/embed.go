@@ -78,7 +78,7 @@ type Server struct {
 func StartEtcd(c *Config) (*Etcd, error) {
 	program := os.Getenv("KVORUM_BIN")
 	if program == "" {
-		return nil, errors.New("KVORUM_BIN is not set: run make test-kube-storage")
+		return nil, errors.New("KVORUM_BIN is not set: run make suite NAME=test-kube-storage")
 	}
 	if err := c.ZapLoggerBuilder(c); err != nil {
 		return nil, err
