@@ -85,7 +85,7 @@ type Config struct {
 	// HoldUpgrade keeps a rollback possible: while any member runs with it, the group's application
 	// version (see Versioned) and the feature level of this package do not rise. Restart the member
 	// without it to complete an upgrade. A new group starts at the versions of its first program,
-	// also with HoldUpgrade. Feature level 0 is not held, because its commands have no time.
+	// also with HoldUpgrade. Feature levels below 3, that of release 0.6.0, are not held.
 	HoldUpgrade bool
 	// SkipDivergenceCheck exempts this member from the comparison described at ErrDiverged. Set it
 	// on a learner that deliberately runs a different state machine, or on all members if

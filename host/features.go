@@ -12,10 +12,8 @@ import (
 // release of this package.
 var ErrVersion = hoststate.ErrVersion
 
-// ErrUpgradePending is returned for a proposal that members of an earlier release could not apply,
-// while the group is still compatible with that release: a proposal that is restricted to one
-// leader's term (8451e20), or that has an idempotency key or belongs to another group's RPC
-// (0.2.0). The command was not applied. Timers and subscriptions also fail with it (0.7.0).
+// ErrUpgradePending is returned for a request that needs a higher feature level than the group has,
+// and was not applied. Timers and subscriptions need level 4, which release 0.7.0 lacks.
 var ErrUpgradePending = session.ErrUpgradePending
 
 // CommandInfo describes the command that is being applied. It is the same on all members, in a
@@ -30,7 +28,7 @@ type CommandInfo struct {
 	// anyway, it keeps its lead and continues to pass at the normal rate.
 	//
 	// It is the zero Time only at feature level 0, which a group of an earlier release leaves as
-	// soon as all members are running and none has release 0.1.0, even with Config.HoldUpgrade.
+	// soon as all its members are running, even with Config.HoldUpgrade.
 	Time time.Time
 	// Version is the group's application version; see Versioned.
 	Version uint64

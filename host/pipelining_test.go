@@ -17,7 +17,7 @@ func TestPipeliningFollowsTheFeatureLevel(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			g := newJournals(t, journal.inMemory)
 			leader := g.run("a", journal{}, host.AtLevel(level, host.Config{}))
-			g.runAll(journal{}, "b")
+			g.run("b", journal{}, host.AtLevel(level, host.Config{}))
 			g.settle()
 			g.network.Cut("a", "b")
 			var proposals sync.WaitGroup

@@ -19,6 +19,9 @@ import (
 // checkInterval is how often the leader checks whether an upgrade is due.
 const checkInterval = 500 * time.Millisecond
 
+// baseLevel is the feature level of 0.6.0, the oldest release that can be a peer.
+const baseLevel = 3
+
 // State is the member's applied state. It must be safe for concurrent use.
 type State interface {
 	Position() group.Position
@@ -57,13 +60,18 @@ func New(cfg Config) *Coordinator {
 func (c *Coordinator) Announcement() string { return c.own.encode() }
 
 // Admit records the announcement of a peer, and rejects the peer unless it supports the group's
-// feature level. A member of release 8451e20 would ignore the commands that it cannot decode.
-// Without a connection, it can neither vote nor serve a linearizable read.
+// feature level. An older member would ignore the commands that it cannot decode. Without a
+// connection, it can neither vote nor serve a linearizable read.
 func (c *Coordinator) Admit(g transport.Greeting) error {
 	if !g.Again {
 		c.announced.Store(g.From, decodeSupport(g.Began))
 	}
-	if level := c.cfg.State.Versions().Level; c.supportOf(g.From).Level < level {
+	supported := c.supportOf(g.From).Level
+	if supported < min(baseLevel, c.own.Level) {
+		return fmt.Errorf("%w: member %s runs a Kvorum release before 0.6.0: upgrade all members "+
+			"to 0.6.0 first", hoststate.ErrVersion, g.From)
+	}
+	if level := c.cfg.State.Versions().Level; supported < level {
 		return fmt.Errorf("%w: member %s does not support the group's feature level %d: run the "+
 			"program that the other members run", hoststate.ErrVersion, g.From, level)
 	}
@@ -100,9 +108,9 @@ func (c *Coordinator) commonSupport(
 			return hoststate.Versions{}, false
 		}
 		if s.hold {
-			// Level 0 is not held, because its commands have no time. An upgrade never lowers a
-			// number, so this keeps every other level and version.
-			s.Versions = hoststate.Versions{Level: 1}
+			// No rollback needs a level below baseLevel, where commands can lack a time and retries
+			// are inexact. An upgrade never lowers a number, so this keeps all others as they are.
+			s.Versions = hoststate.Versions{Level: min(s.Level, baseLevel)}
 		}
 		common.Level, common.Version = min(common.Level, s.Level), min(common.Version, s.Version)
 	}

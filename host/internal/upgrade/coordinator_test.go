@@ -2,6 +2,8 @@ package upgrade
 
 import (
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/kvorum/kvorum/host/internal/hoststate"
@@ -17,28 +19,36 @@ type fixedState struct {
 
 func (s *fixedState) Versions() hoststate.Versions { return hoststate.Versions{Level: s.level} }
 
-// TestPeerOfRelease8451e20 checks that a peer without an announcement prevents the upgrade, and is
-// rejected after it.
-func TestPeerOfRelease8451e20(t *testing.T) {
-	s := new(fixedState)
-	c := New(Config{Self: 2, State: s, Supported: hoststate.Versions{Level: 1}})
-	greet := func(g transport.Greeting, wantErr error, wantUpgrade bool) {
-		t.Helper()
-		g.From = 1
-		err := c.Admit(g)
-		_, upgrade := c.commonSupport([]group.MemberID{1, 2})
-		if !errors.Is(err, wantErr) || upgrade != wantUpgrade {
-			t.Errorf("%+v: %v, upgrade %t; want %v, %t", g, err, upgrade, wantErr, wantUpgrade)
+func TestAdmissionAndUpgradeFollowTheAnnouncement(t *testing.T) {
+	for _, c := range []struct {
+		level         uint64 // of the group
+		began, reject string
+		upgradeTo     uint64
+	}{
+		{0, "", "before 0.6.0", 0},
+		{2, "level=2 version=0 hold=false", "before 0.6.0", 0},
+		{0, "level=3 version=0 hold=false", "", 3},
+		{0, "level=4 version=0 hold=true", "", 3},
+		{3, "level=4 version=0 hold=true", "", 0},
+		{3, "level=3 version=0 hold=false", "", 0},
+		{3, "level=4 version=0 hold=false", "", 4},
+		{4, "level=3 version=0 hold=false", "feature level 4", 0},
+	} {
+		coordinator := New(Config{
+			Self: 2, State: &fixedState{level: c.level}, Supported: hoststate.Versions{Level: 4},
+		})
+		for _, g := range []transport.Greeting{{From: 1, Began: c.began}, {From: 1, Again: true}} {
+			err := coordinator.Admit(g)
+			if errors.Is(err, hoststate.ErrVersion) != (c.reject != "") ||
+				!strings.Contains(fmt.Sprint(err), c.reject) {
+				t.Errorf("%+v: %v", c, err)
+			}
+		}
+		to, upgrade := coordinator.commonSupport([]group.MemberID{1, 2})
+		if upgrade != (c.upgradeTo != 0) || (upgrade && to.Level != c.upgradeTo) {
+			t.Errorf("%+v: upgrade %t to %+v", c, upgrade, to)
 		}
 	}
-	current := transport.Greeting{Began: "level=1 version=0 hold=false"}
-	greet(current, nil, true)
-	greet(transport.Greeting{}, nil, false) // rolled back
-	s.level = 1
-	greet(transport.Greeting{Again: true}, hoststate.ErrVersion, false)
-	greet(transport.Greeting{}, hoststate.ErrVersion, false)
-	greet(current, nil, false)
-	greet(transport.Greeting{Again: true}, nil, false)
 }
 
 func FuzzDecodeSupport(f *testing.F) {
