@@ -46,6 +46,8 @@ type Group struct {
 	t       testing.TB
 	dir     string // for the databases of an Engine; empty until it is needed
 	members map[string]*host.Member
+	// clientAddress returns the address at which a member serves the application.
+	clientAddress func(name string) string
 }
 
 // Start starts a group, waits until its members are ready, and closes them when the test ends.
@@ -70,9 +72,9 @@ func Start(t testing.TB, newConfig func() host.Config) *Group {
 	return g
 }
 
-func groupAddresses() (all []string) {
+func groupAddresses(address func(name string) string) (all []string) {
 	for _, name := range groupMembers {
-		all = append(all, Address(name))
+		all = append(all, address(name))
 	}
 	return all
 }
@@ -80,7 +82,11 @@ func groupAddresses() (all []string) {
 func (g *Group) open(name string) {
 	g.t.Helper()
 	cfg := g.Config(name, g.NewConfig())
-	cfg.Bootstrap, cfg.BootstrapExpect, cfg.Join = false, len(groupMembers), groupAddresses()
+	cfg.Bootstrap, cfg.BootstrapExpect, cfg.Join = false, len(groupMembers), groupAddresses(Address)
+	g.clientAddress = Address
+	if cfg.ClientListen != "" {
+		g.clientAddress = ClientAddress
+	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.NewTextHandler(g.t.Output(), nil)).With("member", name)
 	}
@@ -210,7 +216,8 @@ func (g *Group) Restart(name string) {
 func (g *Group) Client(opts ...grpc.DialOption) *hostclient.Client {
 	g.t.Helper()
 	opts = append([]grpc.DialOption{grpc.WithContextDialer(g.Dial(clientName))}, opts...)
-	c, err := hostclient.Dial("multi:///"+strings.Join(groupAddresses(), ","), opts...)
+	target := "multi:///" + strings.Join(groupAddresses(g.clientAddress), ",")
+	c, err := hostclient.Dial(target, opts...)
 	if err != nil {
 		g.t.Fatalf("hosttest: %v", err)
 	}
@@ -221,12 +228,13 @@ func (g *Group) Client(opts ...grpc.DialOption) *hostclient.Client {
 // HTTPClient returns a client for the application's HTTP handlers. The host of a URL is the name of
 // a member, as in http://a/path.
 func (g *Group) HTTPClient() *http.Client {
-	dial := g.Dial(clientName)
+	dial, clientAddress := g.Dial(clientName), g.clientAddress
 	return &http.Client{Transport: &http.Transport{
 		// A kept connection to a member that has crashed would fail the next request.
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
-			return dial(ctx, address)
+			name, _, _ := strings.Cut(address, ":")
+			return dial(ctx, clientAddress(name))
 		},
 	}}
 }

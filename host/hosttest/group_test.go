@@ -69,37 +69,47 @@ func watch(ctx context.Context, c grpc.ClientConnInterface, out chan<- string) e
 }
 
 func TestGroupServesHandlersAndMovesTheClock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := hosttest.Start(t, ticker)
-		resp, err := g.HTTPClient().Post("http://b/start", "", nil)
-		if err != nil || resp.StatusCode != http.StatusOK {
-			t.Fatal(resp, err)
-		}
-		_ = resp.Body.Close()
-		client, ticks, ended := g.Client(), make(chan string, 10), make(chan error, 1)
-		go func() { ended <- watch(t.Context(), client, ticks) }()
-		want := func(minutes ...string) {
-			t.Helper()
-			for _, minute := range minutes {
-				select {
-				case got := <-ticks:
-					if got != minute {
-						t.Fatalf("got minute %s, want %s", got, minute)
-					}
-				case err := <-ended:
-					t.Fatal(err)
-				case <-time.After(10 * time.Second):
-					t.Fatalf("minute %s is missing", minute)
+	// The addresses are invalid, so the test fails if a member opens a real port.
+	for _, listen := range []string{"", "no port"} {
+		synctest.Test(t, func(t *testing.T) {
+			testTicker(t, hosttest.Start(t, func() host.Config {
+				cfg := ticker()
+				cfg.ClientListen, cfg.MonitoringListen = listen, listen
+				return cfg
+			}))
+		})
+	}
+}
+
+func testTicker(t *testing.T, g *hosttest.Group) {
+	resp, err := g.HTTPClient().Post("http://b/start", "", nil)
+	if err != nil || resp.StatusCode != http.StatusOK {
+		t.Fatal(resp, err)
+	}
+	_ = resp.Body.Close()
+	client, ticks, ended := g.Client(), make(chan string, 10), make(chan error, 1)
+	go func() { ended <- watch(t.Context(), client, ticks) }()
+	want := func(minutes ...string) {
+		t.Helper()
+		for _, minute := range minutes {
+			select {
+			case got := <-ticks:
+				if got != minute {
+					t.Fatalf("got minute %s, want %s", got, minute)
 				}
+			case err := <-ended:
+				t.Fatal(err)
+			case <-time.After(10 * time.Second):
+				t.Fatalf("minute %s is missing", minute)
 			}
 		}
-		want("00")
-		g.Isolate(g.Leader())
-		g.Advance(2 * time.Minute)
-		want("01", "02")
-		g.Heal()
-		g.Crash(g.Leader())
-		g.Advance(time.Minute)
-		want("03")
-	})
+	}
+	want("00")
+	g.Isolate(g.Leader())
+	g.Advance(2 * time.Minute)
+	want("01", "02")
+	g.Heal()
+	g.Crash(g.Leader())
+	g.Advance(time.Minute)
+	want("03")
 }

@@ -27,12 +27,13 @@ const segmentBytes = 256 << 10
 type Network struct {
 	clockOffset atomic.Int64 // of all members, in nanoseconds
 
-	mu        sync.Mutex
-	listeners map[string]*bufconn.Listener // by name
-	disks     map[string]*vfs.MemFS
-	conns     map[pair]map[net.Conn]bool
-	cut       map[pair]bool
-	down      map[string]bool // crashed and not yet restarted
+	mu              sync.Mutex
+	listeners       map[string]*bufconn.Listener // by name
+	clientListeners map[string]*bufconn.Listener // by name; see host.Config.ClientListen
+	disks           map[string]*vfs.MemFS
+	conns           map[pair]map[net.Conn]bool
+	cut             map[pair]bool
+	down            map[string]bool // crashed and not yet restarted
 }
 
 // pair is two names in sorted order.
@@ -45,13 +46,14 @@ func NewNetwork() *Network {
 	return &Network{
 		listeners: make(map[string]*bufconn.Listener), disks: make(map[string]*vfs.MemFS),
 		conns: make(map[pair]map[net.Conn]bool), cut: make(map[pair]bool),
-		down: make(map[string]bool),
+		down: make(map[string]bool), clientListeners: make(map[string]*bufconn.Listener),
 	}
 }
 
 // Config returns cfg set up for the named member on this network. The member gets the disk of the
 // previous member with that name, as it was after Close or Crash. An unset TickInterval gets a
-// short default.
+// short default. If ClientListen is set, that port is at ClientAddress. MonitoringListen is
+// cleared, because the member's own port serves the same handlers.
 func (n *Network) Config(name string, cfg host.Config) host.Config {
 	return n.ConfigAt(name, name, cfg)
 }
@@ -65,6 +67,11 @@ func (n *Network) ConfigAt(name, place string, cfg host.Config) host.Config {
 	offline.SetClockOffset(&cfg, &n.clockOffset)
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	cfg.MonitoringListen = ""
+	if cfg.ClientListen != "" && cfg.ClientListener == nil {
+		n.clientListeners[place] = bufconn.Listen(connBytes)
+		cfg.ClientListener = n.clientListeners[place]
+	}
 	if n.disks[name] == nil {
 		n.disks[name] = vfs.NewCrashableMem()
 	}
@@ -85,6 +92,9 @@ func (n *Network) Advance(d time.Duration) { n.clockOffset.Add(int64(max(d, 0)))
 
 // Address returns the address of the named member.
 func Address(name string) string { return name + ":1" }
+
+// ClientAddress returns the address of the named member's host.Config.ClientListen.
+func ClientAddress(name string) string { return name + ":2" }
 
 // Listen returns a listener for name, closing any previous one.
 func (n *Network) Listen(name string) net.Listener {
@@ -109,6 +119,9 @@ func (n *Network) Dial(from string) func(context.Context, string) (net.Conn, err
 		p := pairOf(from, to)
 		n.mu.Lock()
 		l, isCut := n.listeners[to], n.cut[p] || n.down[from]
+		if l != nil && address == ClientAddress(to) && n.clientListeners[to] != nil {
+			l = n.clientListeners[to]
+		}
 		n.mu.Unlock()
 		if l == nil || isCut {
 			return nil, fmt.Errorf("%s cannot reach %s", from, to)

@@ -27,8 +27,8 @@ var MaxVersion func(state any) uint64
 // It is set by package host.
 var SetClockOffset func(cfg any, offset *atomic.Int64)
 
-// FireTimers applies the timers that are due on a *host.Member, and returns the time until the next
-// one, if there is one. It is set by package host.
+// FireTimers applies the timers that are due on a *host.Member, and returns the time until the
+// next one, if there is one. It is set by package host.
 var FireTimers func(ctx context.Context, member any) (next time.Duration, pending bool, err error)
 
 // Command is the content of a Raft entry, with its timestamp.
@@ -47,8 +47,8 @@ const Rejection = "a rejection"
 // State is an open host.State. Command number n, counted from 0, has the index n+2.
 type State interface {
 	group.StateMachine
-	// Execute applies the commands as one batch of entries. It describes their results, their timers
-	// and events and, for a host.Disk, their writes.
+	// Execute applies the commands as one batch of entries. It describes their results, their
+	// timers and events and, for a host.Disk, their writes.
 	Execute(commands ...Command) (results []string, writes string, err error)
 	// Interrupt applies one command, and then fails before the end of the batch, as in a crash.
 	// Only Close may be called afterward.
