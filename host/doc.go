@@ -28,8 +28,9 @@
 //
 // Config.Address serves gRPC: the application's services, RaftAdmin, the health service
 // (quis.RaftLeader and Config.LeaderHealth are SERVING only on the leader), reflection, and the
-// hostpb service for member discovery and client sessions. The same port serves /metrics over
-// HTTP/1. Raft traffic uses connections that start with a special prefix.
+// hostpb service for member discovery and client sessions. The same port serves Member.Monitoring
+// over HTTP/1. Raft traffic uses connections that start with a special prefix. Config.ClientListen
+// moves the application's services to a second port.
 //
 // # Exactly-once commands
 //

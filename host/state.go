@@ -24,8 +24,9 @@ type StateMachine interface {
 	// see Informed. To change the behavior of Apply in a new release, see Versioned.
 	//
 	// Returning an error rejects the command. The proposer receives the message and, if the error
-	// is a gRPC status, its code (see Rejected). A rejected command must leave the state unchanged.
-	// For a failure of this member alone, such as a full disk, see ErrLocalFailure.
+	// is a gRPC status, its code and details (see Rejected). A rejected command must leave the
+	// state unchanged. For a failure of this member alone, such as a full disk, see
+	// ErrLocalFailure.
 	//
 	// Apply must not modify command, and must copy any part that it retains. It must not block. In
 	// particular, calling Propose, Read or ReadStale would deadlock. The result is copied, so Apply
