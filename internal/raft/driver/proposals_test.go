@@ -125,7 +125,10 @@ func TestInboxLimit(t *testing.T) {
 	if waiting := m.inboxBytes.Load(); waiting > 10_000 || waiting < 5000 {
 		t.Errorf("inbox holds %d bytes", waiting)
 	}
-	m.history = history.NewTracker(history.Config{})
+	// This history matches the messages, which have no stamp.
+	m.history = history.NewTracker(history.Config{History: history.History{
+		Epochs: []history.Epoch{{Term: 1, First: 1, Last: 1}},
+	}})
 	l := m.NewLoop()
 	for _, item := range m.Inbox.take(nil) {
 		if err := l.accept(item); err != nil {

@@ -15,8 +15,8 @@ import (
 // epoch too, nothing else needs to be compared. Until the two stamps are equal, and in elections, a
 // message also carries the sender's whole History.
 //
-// Both use fields that Raft sets only in local messages, and that older releases ignore. The stamp
-// is in Vote, and the History in the Context of Responses[0].
+// Both use fields that Raft sets only in local messages. The stamp is in Vote, and the History in
+// the Context of Responses[0].
 
 // unknownStamp is the stamp of a log whose last epoch has no ID. It matches nothing.
 const unknownStamp = 1
@@ -31,7 +31,6 @@ const ConflictTimeout = 5 * time.Second
 // peer is what a Tracker knows about another member.
 type peer struct {
 	stamp uint64 // of its latest message
-	older bool   // its latest message had no stamp, so it runs an older release
 	heard uint64 // Tracker.received as of its latest message or handshake, or 0
 	// These are the last entries that it has committed and logged, unless its history conflicts.
 	committed, last Point
@@ -81,7 +80,7 @@ func (t *Tracker) Stamp(to group.MemberID, messages ...*raftpb.Message) {
 	agreed := p.stamp == *t.stamp && p.stamp != unknownStamp
 	for _, m := range messages {
 		m.Vote = t.stamp
-		if needsHistory(m) || !agreed && !p.older {
+		if needsHistory(m) || !agreed {
 			if t.attachment == nil {
 				t.attachment = []*raftpb.Message{{Context: t.own.Encode()}}
 			}
@@ -113,13 +112,10 @@ func (t *Tracker) Screen(
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.senderLocked(from)
-	p.stamp, p.older = m.GetVote(), m.GetVote() == 0
-	switch {
-	case HasHistory(m):
+	p.stamp = m.GetVote()
+	if HasHistory(m) {
 		accept = t.screenHistoryLocked(from, m, term)
-	case p.older:
-		accept = true
-	default:
+	} else {
 		accept = p.stamp == *t.stamp && p.stamp != unknownStamp ||
 			slices.ContainsFunc(t.own.Epochs, func(e Epoch) bool { return e.ID == p.stamp })
 	}

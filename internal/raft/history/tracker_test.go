@@ -52,7 +52,7 @@ func TestStamps(t *testing.T) {
 		"same epoch":    {own: identified, stamp: 8, accept: true},
 		"earlier epoch": {own: identified, stamp: 7, accept: true, attach: true},
 		"unknown epoch": {own: identified, stamp: 9, attach: true},
-		"older release": {own: identified, accept: true},
+		"no stamp":      {own: identified, attach: true},
 		"no IDs":        {own: unidentified, stamp: unknownStamp, attach: true},
 	} {
 		tt := newTestTracker(c.own)

@@ -276,10 +276,12 @@ func campaignAtOnce(m *member, id group.MemberID) {
 // forceElection starts an election as in a leadership transfer, which has no pre-vote.
 func forceElection(m *member, id group.MemberID) {
 	if now := m.driver.Leadership(); id == now.Leader && now.Role == core.Follower {
-		m.driver.Receive(id, []*raftpb.Message{{
+		order := &raftpb.Message{
 			Type: raftpb.MsgTimeoutNow.Enum(), From: new(uint64(id)), To: new(uint64(m.id)),
 			Term: new(uint64(now.Term)),
-		}})
+		}
+		m.driver.History().Stamp(id, order)
+		m.driver.Receive(id, []*raftpb.Message{order})
 	}
 }
 
