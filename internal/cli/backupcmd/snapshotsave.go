@@ -141,7 +141,7 @@ func (c *snapshotSaveCommand) run(cmd *cobra.Command, args []string) error {
 	}
 	if isRoot := s.listClusters(ctx, c.connect.Timeout); c.all && !isRoot {
 		return usage.Errorf("snapshot save: --all requires the endpoints of a root cluster, but " +
-			"these belong to a logical cluster, etcd or an old release")
+			"these belong to a logical cluster or to etcd")
 	}
 	// Without a file, the catalog in the snapshot cannot be read back.
 	needsList := args[0] == snapshotfile.StandardStream && c.cluster == "" && !c.rootOnly

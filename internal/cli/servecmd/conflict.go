@@ -168,7 +168,7 @@ func (r *conflictResult) printUnchecked(out io.Writer) {
 	}
 	if len(silent) > 0 {
 		fmt.Fprintf(out, "\nNot checked, because they do not respond, are still starting or run "+
-			"an older release: %s\n", strings.Join(silent, ", "))
+			"etcd: %s\n", strings.Join(silent, ", "))
 	}
 	if len(displaced) > 0 {
 		fmt.Fprintf(out, "\nNot checked, because they respond with another member ID: %s\n"+

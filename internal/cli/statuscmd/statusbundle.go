@@ -38,8 +38,8 @@ func saveBundle(out io.Writer, path string, r *memberops.Assessment) error {
 	for _, row := range r.Rows {
 		row.FullQuotas, row.Findings = nil, nil // the prefixes are keys
 		if b.Status = append(b.Status, row); r.Bundle[row.ID] == nil {
-			fmt.Fprintf(out, "no diagnostics from %s: it is unreachable, or runs etcd or a "+
-				"release before 0.4.0\n", cmp.Or(row.Name, row.ID, row.Endpoint))
+			fmt.Fprintf(out, "no diagnostics from %s: it is unreachable, or runs etcd\n",
+				cmp.Or(row.Name, row.ID, row.Endpoint))
 		}
 	}
 	text, err := json.MarshalIndent(b, "", "  ")

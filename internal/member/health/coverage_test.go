@@ -31,6 +31,8 @@ func TestEveryCodeIsTested(t *testing.T) {
 			}
 		})
 	}
+	// It stands for an unknown error of etcd, which no known release reports. A unit test has one.
+	delete(untested, "OtherError")
 	for name, code := range untested {
 		t.Errorf("no test causes %s: add one to internal/feature/logical that calls "+
 			"shows(remedy, health.%s)", code, name)

@@ -111,7 +111,7 @@ var checklist = []row{
 	{
 		code: Unchecked, severity: Error, scope: ScopeMember,
 		message: "the configuration of {member} could not be checked",
-		remedy:  "start the member, or upgrade it to Kvorum 0.5.0 or later",
+		remedy:  "start the member, or replace etcd with Kvorum on it",
 		causes:  absences,
 	},
 }

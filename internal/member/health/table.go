@@ -564,14 +564,14 @@ var table = []row{
 	},
 	{
 		code: OtherError, severity: Error, scope: ScopeMember, effects: unsound | noRestart,
-		message: "{member}, which runs etcd or an earlier release, reports: {detail}",
+		message: "{member}, which runs etcd, reports: {detail}",
 		remedy:  "resolve the cause; the member's log has details",
 		texts:   texts{ClusterProblems: "{detail}"},
 	},
 	{
 		code: Incomplete, severity: Error, scope: ScopeStore, effects: blocksAll | transient,
 		message: "the state of the logical clusters is unknown: {detail}",
-		remedy:  "retry, and check the member's log; release 0.3.0 also requires the root role",
+		remedy:  "retry, and check the member's log",
 	},
 	{
 		code: LargePacketsLost, severity: Warning, scope: ScopeMachine,

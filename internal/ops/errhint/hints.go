@@ -247,8 +247,7 @@ func For(err error) string {
 			(strings.HasSuffix(s.Message(), "kvorum.v1.History") ||
 				strings.HasSuffix(s.Message(), "kvorum.v1.Witnesses") ||
 				strings.HasSuffix(s.Message(), "kvorum.v1.Quotas")) {
-			return ": this member runs etcd or a Kvorum release before 0.2.0: upgrade it, or " +
-				"specify another member with --endpoints"
+			return ": this member runs etcd: specify a member that runs Kvorum with --endpoints"
 		}
 		if hint := forQuota(s); hint != "" {
 			return hint
