@@ -2,9 +2,11 @@ package host_test
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -56,4 +58,39 @@ func TestApplicationKeepsThePathOfReadiness(t *testing.T) {
 		}})
 		g.wantStatus("a:1/readyz", http.StatusNotFound)
 	})
+}
+
+func TestMonitoringPort(t *testing.T) {
+	t.Parallel()
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	g, address := newGroup(t), taken.Addr().String()
+	config := func() host.Config {
+		cfg := g.network.Config("a", host.Config{
+			State: g.state("a"), HTTPHandlers: servePage, Logger: g.logger("a"),
+		})
+		cfg.MonitoringListen = address
+		return cfg
+	}
+	_, err = host.Open(config())
+	if !strings.Contains(fmt.Sprint(err), "address for monitoring") {
+		t.Fatalf("with the port in use: %v", err)
+	}
+	_ = taken.Close()
+	a := openMember(t, config())
+	for path, want := range map[string]int{"/metrics": 200, "/page": 404} {
+		resp, err := http.Get("http://" + address + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = resp.Body.Close()
+		if resp.StatusCode != want {
+			t.Errorf("%s: %s", path, resp.Status)
+		}
+	}
+	_ = a.Close()
+	openMember(t, config()) // Close has released the port
 }

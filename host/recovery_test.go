@@ -552,7 +552,7 @@ func TestRestoredMemberRejectsAnotherBackup(t *testing.T) {
 		store, err := archive.OpenDirectory(t.TempDir(), true)
 		d.must(err)
 		a := d.mustOpen("a", host.Config{Bootstrap: true, Archive: &archive.Config{Store: store}})
-		d.add("a", 1)
+		d.must(a.Archive().Wait(within(t), d.add("a", 1)))
 		first := d.backup("a")
 		d.add("a", 2)
 		second, last := d.backup("a"), a.Applied()
