@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/member"
 )
 
@@ -69,7 +70,7 @@ func TestForgetAndRollbackCommands(t *testing.T) {
 	}
 	want(2, "has not been migrated", "forget-etcd", "--force")
 	want(2, "nothing to roll back", "rollback-to-etcd")
-	if err := member.MigrateEtcdDir(member.Config{Name: "a", DataDir: dir}); err != nil {
+	if err := migration.MigrateDataDir(member.Config{Name: "a", DataDir: dir}); err != nil {
 		t.Fatal(err)
 	}
 	want(2, "is not complete", "forget-etcd", "--force")

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/feature/autopilot"
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/raft/history"
 )
 
@@ -14,7 +14,7 @@ import (
 const (
 	// PollWindow is how long a member listens for autopilot's polls before it concludes that no
 	// running cluster has a member at its address.
-	PollWindow = 6 * autopilot.PollInterval
+	PollWindow = 6 * bootstrap.PollInterval
 	// quorumWindow is how long a reverted member waits for a quorum that could replace it.
 	quorumWindow = 10 * time.Second
 )

@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/feature/autopilot"
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/handshake"
@@ -25,7 +25,7 @@ type Disk struct {
 	Reason string
 	Err    error
 	// Holdings is the data that a replacement would discard.
-	Holdings autopilot.Holdings
+	Holdings bootstrap.Holdings
 	// Retried is Failure.Repeated.
 	Retried bool
 }
@@ -77,9 +77,9 @@ func (f Failure) classify() (_ State, reason string) {
 		return Removed, "the member was removed from the cluster"
 	case is(member.ErrWiped) && is(core.ErrBroken), is(core.ErrLogMismatch) && f.Ran:
 		return Reverted, "the data directory is an old copy"
-	case is(member.ErrWiped), is(autopilot.ErrOutdated):
+	case is(member.ErrWiped), is(member.ErrOutdated):
 		return Outdated, "the data directory is not the one registered with the cluster"
-	case is(datadir.ErrDamaged), is(autopilot.ErrNeedsRepair):
+	case is(datadir.ErrDamaged), is(member.ErrNeedsRepair):
 		return Damaged, "files in the data directory are corrupt or missing"
 	case is(raftlog.ErrDamaged):
 		return Damaged, "the Raft log is corrupt"

@@ -17,11 +17,7 @@ func (s *Server) openAudit() error {
 	if s.cfg.Audit == nil {
 		return nil
 	}
-	name := s.cfg.Name
-	if s.cfg.Logical != nil { // several clusters may write to one stream
-		name = s.cfg.Logical.Name + "/" + name
-	}
-	log, err := audit.Open(*s.cfg.Audit, name, s.cfg.Logger)
+	log, err := audit.Open(*s.cfg.Audit, s.cfg.AuditPrefix+s.cfg.Name, s.cfg.Logger)
 	if err == nil {
 		s.Auth.Audit = audit.NewAuditor(log, auditedMember{s.Auth.Authorizer, s.store})
 	}

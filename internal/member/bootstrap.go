@@ -30,8 +30,8 @@ type Join struct {
 // JoinMember is an entry of the member list.
 type JoinMember = bootstrap.Member
 
-// rows returns the members sorted by ID.
-func (j *Join) rows() []store.Member {
+// Rows returns the members sorted by ID.
+func (j *Join) Rows() []store.Member {
 	var out []store.Member
 	for _, m := range j.Members {
 		out = append(out, store.Member{
@@ -44,17 +44,16 @@ func (j *Join) rows() []store.Member {
 }
 
 // bootstrapJoin creates the empty state of a joining member.
-func (s *Server) bootstrapJoin() error {
+func (s *Server) bootstrapJoin(have datadir.Identity) error {
 	if err := s.dir.Reset(); err != nil {
 		return err
 	}
-	rows := s.cfg.Join.rows()
+	rows := s.cfg.Join.Rows()
 	if err := store.Create(s.storeOptions(), group.Position{}, rows); err != nil {
 		return fmt.Errorf("failed to create empty database: %w", err)
 	}
-	s.cfg.Logger.Info("joining an existing cluster", "cluster-id",
-		fmt.Sprintf("%x", s.Local.ClusterID()),
-		"member-id", s.Local.ID().String(), "members", len(rows))
+	s.cfg.Logger.Info("joining an existing cluster", "cluster-id", fmt.Sprintf("%x", have.Cluster),
+		"member-id", have.Member.String(), "members", len(rows))
 	return nil
 }
 
@@ -76,7 +75,7 @@ func (s *Server) claimDisk(have *datadir.Identity) (fresh bool, err error) {
 }
 
 // bootstrap creates the initial state of a new cluster, which is identical on all members.
-func (s *Server) bootstrap(members []store.Member) error {
+func (s *Server) bootstrap(cluster uint64, members []store.Member) error {
 	if err := s.dir.Reset(); err != nil {
 		return err
 	}
@@ -89,8 +88,7 @@ func (s *Server) bootstrap(members []store.Member) error {
 	if err != nil {
 		return fmt.Errorf("failed to create database: %w", err)
 	}
-	s.cfg.Logger.Info("bootstrapping a new cluster", "cluster-id",
-		fmt.Sprintf("%x", s.Local.ClusterID()),
+	s.cfg.Logger.Info("bootstrapping a new cluster", "cluster-id", fmt.Sprintf("%x", cluster),
 		"members", len(members))
 	return nil
 }

@@ -15,8 +15,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/cluster/membership"
-	"github.com/kvorum/kvorum/internal/feature/autopilot"
-	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/access"
@@ -47,7 +45,8 @@ type Config struct {
 	// Tuning has the settings that logical clusters inherit. They take the defaults of the others.
 	Tuning
 	membership.Rules
-	migration.Compatibility
+	Policy
+	Compatibility
 
 	// Name is this member's name in InitialCluster.
 	Name string
@@ -91,11 +90,9 @@ type Config struct {
 	// Use it after a permanent loss of quorum. It takes effect only on the first start with it; see
 	// forcenewcluster.go.
 	ForceNewCluster bool
-	// Autopilot replaces members that have lost their data and manages the quota.
-	Autopilot bool
-	// AutopilotIfNew limits Autopilot to a cluster that this member bootstraps, or in which a
-	// member has run with autopilot. Autopilot must be set too.
-	AutopilotIfNew bool
+	// FollowsEtcd is set if the member starts in an etcd cluster. A feature must then set
+	// Extensions.OpenEngine.
+	FollowsEtcd bool
 	// LeaderPriority makes a leader with a lower priority transfer leadership to this member while
 	// this member is healthy; see package members.
 	LeaderPriority uint32
@@ -113,18 +110,20 @@ type Config struct {
 	Safeguards map[string]string
 	// PeerDialer dials other members. Set its LocalAddr to choose the source address.
 	PeerDialer net.Dialer
-	// Logical is nil unless the member belongs to a logical cluster.
-	Logical *Logical
 
+	// The next settings take effect only through the Feature that reads them, as do Compatibility
+	// and the last group of Tuning.
+
+	// Autopilot replaces members that have lost their data and manages the quota.
+	Autopilot bool
+	// AutopilotIfNew limits Autopilot to a cluster that this member bootstraps, or in which a
+	// member has run with autopilot. Autopilot must be set too.
+	AutopilotIfNew bool
 	// Archive, if set, enables continuous backup of every committed command.
 	Archive *archive.Config
 	// Witness is the location of a witness for a cluster that has never had one, and otherwise this
 	// member's alternative path to the witness; see witnessctl.Config.Location.
 	Witness string
-
-	// MemoryForMigration holds the process's memory limit, if it is known, for the checks before a
-	// migration from etcd.
-	MemoryForMigration migration.Memory
 
 	// Fairness configures fair scheduling and rate limits.
 	Fairness admission.Fairness
@@ -152,7 +151,6 @@ type Tuning struct {
 	keys.WatchSettings
 	access.Authentication
 	integrity.CheckSchedule
-	autopilot.Pacing
 
 	// TickInterval is the heartbeat interval. The election timeout is ElectionTicks times
 	// TickInterval.
@@ -166,21 +164,31 @@ type Tuning struct {
 	// MemoryBudgetBytes is the memory that the member may use, or 0 for no limit.
 	MemoryBudgetBytes int64
 
-	// KubernetesShares keeps one Kubernetes resource from filling or saturating the store.
-	KubernetesShares bool
-
 	// SnapshotSendRate limits the total bandwidth of snapshots sent to lagging members, in bytes
 	// per second. 0 selects the rate automatically; see snapshotPacer.
 	SnapshotSendRate int64
-
-	// ArchiveTryInterval is the interval of restore tests. 0 means one day; a negative value
-	// disables them.
-	ArchiveTryInterval time.Duration
 
 	// WarnApply and WarnRequest are the thresholds for logging a slow apply and a slow request. The
 	// defaults are 100 ms and 300 ms.
 	WarnApply   time.Duration
 	WarnRequest time.Duration
+
+	// KubernetesShares keeps one Kubernetes resource from filling or saturating the store.
+	KubernetesShares bool
+	// ArchiveTryInterval is the interval of restore tests. 0 means one day; a negative value
+	// disables them.
+	ArchiveTryInterval time.Duration
+	// ReplaceInterval is the minimum time between two replacements by autopilot, or 0.
+	ReplaceInterval time.Duration
+}
+
+// Compatibility holds the settings that concern the older etcd that the cluster imitates.
+type Compatibility struct {
+	// EtcdVersion is the release of the etcd that last ran on the data directory, or that a new
+	// cluster imitates, such as "3.5.21". It is empty if there is none, or if it is unknown.
+	EtcdVersion string
+	// StrictAuth and RaiseClusterVersion end the compatibility with an older etcd.
+	StrictAuth, RaiseClusterVersion bool
 }
 
 // Space returns the settings that limit the size of the database.
@@ -205,7 +213,8 @@ const (
 	LargestRequestBytes = replica.MaxCommandBytes - requestOverheadBytes
 )
 
-func (c Config) withDefaults() Config {
+// WithDefaults returns c with the default of each zero field.
+func (c Config) WithDefaults() Config {
 	if c.FS == nil {
 		c.FS = vfs.Default
 	}
@@ -292,9 +301,9 @@ func (c Config) validateWitness() error {
 	return nil
 }
 
-// minLeaseTTL returns the minimum lease TTL in seconds. As in etcd, it is 1.5 election timeouts, so
+// MinLeaseTTL returns the minimum lease TTL in seconds. As in etcd, it is 1.5 election timeouts, so
 // that a lease can survive a failover.
-func (c Config) minLeaseTTL() int64 {
+func (c Config) MinLeaseTTL() int64 {
 	ticks := 3 * c.ElectionTicks / 2
 	return int64(math.Ceil((time.Duration(ticks) * c.TickInterval).Seconds()))
 }
@@ -309,8 +318,8 @@ func (c Config) supportedVersion() store.Version {
 	return v
 }
 
-// electionTimeout is the minimum time before followers replace an unresponsive leader.
-func (c Config) electionTimeout() time.Duration {
+// ElectionTimeout is the minimum time before followers replace an unresponsive leader.
+func (c Config) ElectionTimeout() time.Duration {
 	return time.Duration(c.ElectionTicks) * c.TickInterval
 }
 
@@ -359,7 +368,7 @@ func (c Config) ids(members []store.Member) (group.MemberID, uint64) {
 func ClusterID(initialCluster map[string][]string, token string) uint64 {
 	return membership.ClusterID(Config{
 		InitialCluster: initialCluster, InitialClusterToken: token,
-	}.withDefaults().members())
+	}.WithDefaults().members())
 }
 
 // MemberID returns the ID of an initial member with these peer URLs and this token.

@@ -11,7 +11,7 @@ import (
 
 // The expected IDs are those of etcd's default cluster and of its three-member example.
 func TestIDsMatchEtcd(t *testing.T) {
-	members := Config{}.withDefaults().members()
+	members := Config{}.WithDefaults().members()
 	if got := members[0].ID.String(); got != "8e9e05c52164694d" {
 		t.Errorf("the default member has id %s", got)
 	}
@@ -23,7 +23,7 @@ func TestIDsMatchEtcd(t *testing.T) {
 			"infra1": {"http://127.0.0.1:12380"}, "infra2": {"http://127.0.0.1:22380"},
 			"infra3": {"http://127.0.0.1:32380"},
 		},
-	}.withDefaults()
+	}.WithDefaults()
 	want := map[string]string{
 		"infra1": "8211f1d0f64f3269", "infra2": "91bc3c398fb3c146", "infra3": "fd422379fda50e48",
 	}
@@ -39,7 +39,7 @@ func TestConfigIsChecked(t *testing.T) {
 		return Config{
 			Name:           "a",
 			InitialCluster: map[string][]string{"a": {"http://h:1"}, "b": {"http://h:2"}},
-		}.withDefaults()
+		}.WithDefaults()
 	}
 	if err := good().validate(true); err != nil {
 		t.Fatal(err)

@@ -43,8 +43,10 @@ func (s *Server) prepareForceNewCluster(have *datadir.Identity) (*replica.Alone,
 			return nil, err
 		}
 		s.logForcedPlan()
-		if err := s.Witness.FenceFirst(); err != nil {
-			return nil, err
+		if check := s.extensions.BeforeForcing; check != nil {
+			if err := check(); err != nil {
+				return nil, err
+			}
 		}
 	}
 	table := s.Local.MemberTable()
@@ -75,7 +77,7 @@ func (s *Server) prepareForceNewCluster(have *datadir.Identity) (*replica.Alone,
 // logForcedPlan logs what --force-new-cluster brings back.
 func (s *Server) logForcedPlan() {
 	table := s.Local.MemberTable()
-	hasClusters := s.cfg.Hosted != nil && len(s.cfg.Hosted.Positions()) > 0
+	hasClusters := len(s.Monitor.HostedPositions()) > 0
 	plan := restore.ForcedPlan(s.cfg.DataDir, s.Local.Revision(), s.Local.ID(), table.Rows,
 		table.Witness, hasClusters)
 	encoded, _ := json.Marshal(plan) // it has only strings and numbers

@@ -48,8 +48,6 @@ type Hooks struct {
 	// MemoryBudget, if set, returns the current value of Config.MemoryBudgetBytes, which changes
 	// with the container's limit. It must be cheap, and requires ProcessMemory.
 	MemoryBudget func() int64
-	// Hosted is set for the member of a root cluster.
-	Hosted Hosted
 	// Observer, if set, receives timing measurements.
 	Observer local.Observer
 	// Unrepairable is integrity.Config.Unrepairable.

@@ -227,7 +227,7 @@ func (l *live) join(
 		func() error {
 			log, err := raftlog.Create(raftlog.Options{
 				FS: cfg.FS, Dir: datadir.LogPath(cfg.FS, cfg.DataDir), SegmentSizeBytes: 64 << 10,
-				Logger:   cfg.withDefaults().Logger,
+				Logger:   cfg.WithDefaults().Logger,
 				Identity: raftlog.Identity{Cluster: at.Local.ClusterID(), Member: id},
 			}, raftlog.Snapshot{})
 			if err != nil {

@@ -48,7 +48,7 @@ func limitStore(opts *store.Options, l sizing.Limits) {
 
 // watchOptions returns the limits of the watch hub.
 func (s *Server) watchOptions() watch.Options {
-	l := s.Admission.Limits()
+	l := s.cfg.Controller.Limits()
 	return watch.Options{
 		FragmentBytes: s.cfg.MaxRequestBytes + fragmentOverheadBytes,
 		RingBytes:     admission.MinCacheBytes,

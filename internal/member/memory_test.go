@@ -29,7 +29,7 @@ func newMachine(budgetBytes int64) *machine {
 	cfg := Config{
 		Tuning: Tuning{MemoryBudgetBytes: budgetBytes}, Hooks: Hooks{ProcessMemory: m.used.Load},
 	}
-	m.Controller = cfg.withDefaults().NewController()
+	m.Controller = cfg.WithDefaults().NewController()
 	return m
 }
 

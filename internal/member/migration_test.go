@@ -53,7 +53,7 @@ func migrationConfig(fs vfs.FS) Config {
 func TestRejectedForceNewClusterIsNoCutover(t *testing.T) {
 	content, late := etcdDir(t)
 	content["d/member/snap/db"] = late // which lists a second member
-	cfg := migrationConfig(diskOf(t, content)).withDefaults()
+	cfg := migrationConfig(diskOf(t, content)).WithDefaults()
 	force := cfg
 	force.ForceNewCluster = true
 	force.HasQuorum = func(context.Context, []string) bool { return true }

@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/member/integrity"
 	"github.com/kvorum/kvorum/internal/member/request"
+	"github.com/kvorum/kvorum/internal/member/space"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/replica"
@@ -22,10 +24,10 @@ var ErrTooOld = errors.New("this binary is older than the cluster version")
 // Open starts a member in cfg.DataDir. It resumes from existing data, or bootstraps a new cluster
 // in an empty directory. It returns once the member has replayed its Raft log. Requests that need a
 // leader block until one is known. The server takes ownership of the listeners in cfg even if Open
-// fails.
-func Open(cfg Config) (*Server, error) {
+// fails. The features are attached in order.
+func Open(cfg Config, features ...Feature) (*Server, error) {
 	s := newServer(cfg)
-	if err := s.open(); err != nil {
+	if err := s.open(features); err != nil {
 		s.Auth.Audit.Close()
 		for _, l := range cfg.PeerListeners {
 			_ = l.Close()
@@ -43,24 +45,23 @@ func Open(cfg Config) (*Server, error) {
 
 // newServer returns a Server with the parts that need no data directory.
 func newServer(cfg Config) *Server {
-	s := &Server{
-		cfg: cfg.withDefaults(), since: time.Now(), Auth: new(request.Guard),
-		store: new(database), ended: make(chan struct{}),
+	cfg = cfg.WithDefaults()
+	if cfg.Controller == nil {
+		cfg.Controller = cfg.NewController()
 	}
-	s.Admission = s.newAdmission()
-	return s
+	return &Server{
+		cfg: cfg, since: time.Now(), Auth: new(request.Guard), Disk: space.NewDisk(),
+		ended: make(chan struct{}),
+	}
 }
 
-func (s *Server) open() error {
-	following, err := s.cfg.prepareDataDir()
-	if err != nil {
-		return err
-	}
+func (s *Server) open(features []Feature) error {
 	started := datadir.Started(s.cfg.FS, s.cfg.DataDir)
 	if err := s.cfg.validate(!started); err != nil {
 		return err
 	}
-	if err := s.openAuthorizer(); err != nil {
+	jwt, err := s.cfg.loadJWT() // invalid options must leave no data directory behind
+	if err != nil {
 		return err
 	}
 	have, err := s.claimDirectory(started)
@@ -71,33 +72,35 @@ func (s *Server) open() error {
 	if err != nil {
 		return err
 	}
-	if err := s.assemble(have); err != nil {
-		return err
-	}
-	if err := s.Autopilot.Adopt(fresh && s.cfg.Join == nil); err != nil {
-		return err
-	}
-	if fresh && s.cfg.Join != nil {
-		err = s.bootstrapJoin()
+	isFounder := fresh && s.cfg.Join == nil
+	if isFounder {
+		err = s.bootstrap(have.Cluster, s.cfg.members())
 	} else if fresh {
-		err = s.bootstrap(s.cfg.members())
+		err = s.bootstrapJoin(have)
 	}
 	if err != nil {
 		return err
 	}
-	forced := s.cfg.ForceNewCluster || have.ForceNew == datadir.ForceNewStarted
-	if err := s.openStore(following || forced); err != nil {
+	damage := integrity.NewNotifier()
+	if err := s.openStore(have, damage); err != nil {
 		return err
 	}
 	if s.cfg.InitialClusterSet && started {
 		s.book.fallback = s.cfg.fallbackURLs
 	}
-	alone, err := s.checkState(&have)
+	var alone *replica.Alone
+	err = s.assemble(have, jwt, damage)
+	if err == nil {
+		err = s.attach(features, have, isFounder)
+	}
+	if err == nil {
+		alone, err = s.checkState(&have)
+	}
 	switch {
 	case err != nil:
 		return errors.Join(err, s.store.Close())
-	case following:
-		return s.followEtcd()
+	case s.extensions.OpenEngine != nil:
+		return s.extensions.OpenEngine()
 	}
 	return s.openEngine(have, fresh, alone)
 }
@@ -162,7 +165,7 @@ func (s *Server) checkState(have *datadir.Identity) (*replica.Alone, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.handshaker.IsNewCluster() && s.cfg.Witness != "" {
+	if s.handshaker.IsNewCluster() && s.extensions.Setup != nil {
 		s.Local.Setup.Close()
 	}
 	if err := s.checkNotCopy(); err != nil {

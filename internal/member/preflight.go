@@ -7,32 +7,33 @@ import (
 	"fmt"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/member/monitor"
-	"github.com/kvorum/kvorum/internal/member/request"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 )
 
 // CheckOpen runs those steps of Open that change nothing, and tests that the directories are
 // writable. The member may be running. The identity is zero if the data directory has none.
-func (c Config) CheckOpen() (id datadir.Identity, err error) {
-	c = c.withDefaults()
-	if err := c.CheckSettings(); err != nil {
+// hasEtcdData is set if the member would take over the data of an etcd member.
+func (c Config) CheckOpen(hasEtcdData bool) (id datadir.Identity, err error) {
+	c = c.WithDefaults()
+	if err := c.CheckSettings(hasEtcdData); err != nil {
 		return id, err
 	}
 	return datadir.Preflight(c.FS, c.DataDir, c.LogDir)
 }
 
 // CheckSettings is the part of CheckOpen that writes no file.
-func (c Config) CheckSettings() error {
-	s := &Server{cfg: c.withDefaults(), Auth: new(request.Guard)}
-	c = s.cfg
-	started := datadir.Started(c.FS, c.DataDir) || migration.HasEtcdData(c.FS, c.DataDir)
-	return cmp.Or(c.validate(!started), s.openAuthorizer())
+func (c Config) CheckSettings(hasEtcdData bool) error {
+	c = c.WithDefaults()
+	if err := c.validate(!hasEtcdData && !datadir.Started(c.FS, c.DataDir)); err != nil {
+		return err
+	}
+	_, err := c.loadJWT()
+	return err
 }
 
-// preflight returns an error if this member or a logical cluster on its machine would not return
-// from a restart. Open files and connections hide most of the reasons.
+// preflight returns an error if the process would not return from a restart. Open files and
+// connections hide most of the reasons.
 func (s *Server) preflight() error {
 	if s.cfg.Next == nil {
 		return s.preflightWith(s.cfg)
@@ -46,7 +47,7 @@ func (s *Server) preflight() error {
 
 // preflightWith checks a restart with the configuration next.
 func (s *Server) preflightWith(next Config) error {
-	switch id, err := next.CheckOpen(); {
+	switch id, err := next.CheckOpen(s.Local.Etcd() != nil); {
 	case err != nil:
 		return err
 	case id.Disk != s.Local.Disk():
@@ -55,7 +56,11 @@ func (s *Server) preflightWith(next Config) error {
 	case next.ForceNewCluster && !s.cfg.ForceNewCluster && len(s.Local.Members()) > 1:
 		return errors.New("--force-new-cluster is now set")
 	}
-	return cmp.Or(s.connectToPeers(next), s.checkLog(), s.preflightTenants())
+	err := cmp.Or(s.connectToPeers(next), s.checkLog())
+	if check := s.extensions.CheckRestart; err == nil && check != nil {
+		return check()
+	}
+	return err
 }
 
 // connectToPeers opens a new connection to each peer that the member can reach now, and has the
@@ -81,18 +86,8 @@ func (s *Server) checkLog() error {
 	return cmp.Or(s.Integrity.LogDamage(), err) // without the advice for a stopped member
 }
 
-func (s *Server) preflightTenants() error {
-	if s.cfg.Hosted == nil {
-		return nil
-	}
-	for id := range s.cfg.Hosted.Positions() {
-		handle, _ := s.cfg.Hosted.Member(id)
-		if t := serverOf(handle); t != nil {
-			_, err := datadir.Preflight(t.cfg.FS, t.cfg.DataDir, t.cfg.LogDir)
-			if err = cmp.Or(err, t.checkLog()); err != nil {
-				return fmt.Errorf("logical cluster %s: %w", t.cfg.Logical.Name, err)
-			}
-		}
-	}
-	return nil
+// CheckFiles returns an error if the member's files would keep it from starting again.
+func (s *Server) CheckFiles() error {
+	_, err := datadir.Preflight(s.cfg.FS, s.cfg.DataDir, s.cfg.LogDir)
+	return cmp.Or(err, s.checkLog())
 }

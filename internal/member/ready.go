@@ -39,16 +39,22 @@ func (s *Server) runPublish(ctx context.Context, etcd engine.Etcd) {
 		}
 	}
 	if !following {
-		s.migrator.RetireEtcdFiles()
+		if s.extensions.Published != nil {
+			s.extensions.Published()
+		}
 		s.upgrade.DecideFirstVersion(ctx)
 	}
 	if s.handshaker.IsNewCluster() {
 		s.upgrade.DecideFirstLevel(ctx)
 	}
-	s.Witness.Settle(ctx)
+	if s.extensions.Setup != nil {
+		s.extensions.Setup(ctx)
+	}
 	s.Local.Setup.Open()
 	s.warnOfUnknownLimitedUsers()
-	s.migrator.LogEtcdRelease()
+	if s.extensions.BeforeReady != nil {
+		s.extensions.BeforeReady()
+	}
 	s.expireReplayedTokens()
 	s.markOldCopiesSuperseded()
 	s.Local.MarkReady()
@@ -61,7 +67,7 @@ func (s *Server) runPublish(ctx context.Context, etcd engine.Etcd) {
 
 // markOldCopiesSuperseded keeps "kvorum recover" from selecting the data that this member replaces.
 func (s *Server) markOldCopiesSuperseded() {
-	if s.cfg.Logical != nil {
+	if s.cfg.SharesMachine {
 		return
 	}
 	if err := datadir.MarkSuperseded(s.cfg.FS, s.cfg.DataDir); err != nil {
@@ -101,7 +107,7 @@ func (s *Server) publish(ctx context.Context) bool {
 			s.cfg.Logger.Warn("failed to publish local member to cluster; retrying", "error", err,
 				"peer-urls", s.cfg.InitialCluster[s.cfg.Name], "hint", s.publishHint())
 		}
-		if !wait.For(ctx, s.cfg.electionTimeout()) {
+		if !wait.For(ctx, s.cfg.ElectionTimeout()) {
 			return false
 		}
 	}

@@ -32,7 +32,9 @@ func (s *Server) openEngine(have datadir.Identity, fresh bool, alone *replica.Al
 	if !have.Complete || alone != nil {
 		have.Complete = true
 		if alone != nil {
-			s.Witness.Fence()
+			if s.extensions.AfterForcing != nil {
+				s.extensions.AfterForcing()
+			}
 			have.ForceNew = datadir.ForceNewDone
 		}
 		if err := s.dir.Write(have); err != nil {
@@ -55,11 +57,11 @@ func adviseSalvage(err error) error {
 func (s *Server) openReplica(
 	listeners []net.Listener, create bool, alone *replica.Alone,
 ) (*replica.Member, *transport.GRPC, error) {
-	peering := Logical{Dial: func(ctx context.Context, address string) (net.Conn, error) {
-		return netutil.Dial(ctx, &s.cfg.PeerDialer, "tcp", address)
-	}}
-	if s.cfg.Logical != nil {
-		peering = *s.cfg.Logical
+	dial := s.cfg.Dial
+	if dial == nil {
+		dial = func(ctx context.Context, address string) (net.Conn, error) {
+			return netutil.Dial(ctx, &s.cfg.PeerDialer, "tcp", address)
+		}
 	}
 	cfg := transport.Config{
 		Self: s.Local.ID(), Cluster: s.Local.ClusterID(), Listeners: listeners,
@@ -67,7 +69,7 @@ func (s *Server) openReplica(
 		Register: s.registerPeerServices, StateRate: s.pacer.rate, SnapshotBytes: s.pacer.estimate,
 		StateSent: s.Local.Observer.StateSent, StateSends: s.Admission.Limits().SnapshotSends,
 		QueueBytes: int(min(s.Admission.Limits().QueueBytes, transport.DefaultQueueBytes)),
-		Port:       peering.Port, Dial: peering.Dial, IdleTicks: s.cfg.ElectionTicks * 7 / 10,
+		Port:       s.cfg.Port, Dial: dial, IdleTicks: s.cfg.ElectionTicks * 7 / 10,
 	}
 	s.handshaker.Configure(&cfg, s.ownPeerURLs())
 	t := transport.NewGRPC(cfg)
@@ -75,7 +77,7 @@ func (s *Server) openReplica(
 	limits := s.cfg.Limits.WithQueueBytes(s.Admission.Limits().QueueBytes)
 	limits.CommandBytes = s.cfg.MaxRequestBytes + requestOverheadBytes
 	limits.WaitTicks = int(s.Local.RequestTimeout() / s.cfg.TickInterval)
-	state := &timedStore{Store: s.store.Store, local: s.Local, meter: s.Monitor.Meter}
+	state := &timedStore{Store: s.store, local: s.Local, meter: s.Monitor.Meter}
 	m, err := replica.Open(replica.Config{
 		ID: s.Local.ID(), Cluster: s.Local.ClusterID(), FS: s.cfg.FS, Dir: s.dir.LogPath(),
 		Create: create, Alone: alone,
@@ -86,17 +88,16 @@ func (s *Server) openReplica(
 		RenameSegments: s.renamesSegments,
 		AwaitSpace:     s.awaitLogSpace,
 		Pipelining:     func() bool { return s.Local.FeatureLevel() >= 1 },
-		Witness:        s.Witness.Store,
+		Witness:        s.Cluster.Witness.Store,
 		StallTicks:     s.stallTicks(),
 	})
 	s.Local.SetReplica(m)
 	return m, t, err
 }
 
-// awaitLogSpace implements replica.Config.AwaitSpace. A member of a logical cluster stops instead,
-// and its machine opens it again.
+// awaitLogSpace implements replica.Config.AwaitSpace; see Policy.StoreFS.
 func (s *Server) awaitLogSpace(cause error) (mustRetry bool) {
-	return s.cfg.Logical == nil && s.Disk.AwaitSpace(cause)
+	return s.cfg.StoreFS == nil && s.Disk.AwaitSpace(cause)
 }
 
 // stallTimeouts is the minimum of stallTicks in election timeouts. An operator who has raised the

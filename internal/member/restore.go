@@ -7,7 +7,7 @@ import (
 
 // RestoreTarget returns the member of a new cluster that cfg describes.
 func RestoreTarget(cfg Config) (restore.Member, error) {
-	cfg = cfg.withDefaults()
+	cfg = cfg.WithDefaults()
 	if err := cfg.validate(true); err != nil {
 		return restore.Member{}, err
 	}
@@ -21,13 +21,13 @@ func RestoreTarget(cfg Config) (restore.Member, error) {
 
 // RestoreOptions returns the options of a database that is restored within the memory budget.
 func (c Config) RestoreOptions() store.Options {
-	c = c.withDefaults()
-	opts := migrationTarget(c).Store
+	c = c.WithDefaults()
+	opts := c.StoreOptions()
 	opts.FS, opts.Logger = c.FS, c.Logger
 	if c.MemoryBudgetBytes > 0 {
 		limitStore(&opts, c.MemoryLimits())
 	}
-	if c.Logical != nil {
+	if c.SharesMachine {
 		// The machine's other members keep running, and the restore is stopped if they run short of
 		// memory. It therefore gets what a restore test gets.
 		opts.IndexBytes /= 2
@@ -39,6 +39,5 @@ func (c Config) RestoreOptions() store.Options {
 // Rehearsal reports whether the cluster, or its root, was restored as a rehearsal. It then has
 // neither an archive nor a witness, because the flags are likely those of the original.
 func (s *Server) Rehearsal() bool {
-	l := s.cfg.Logical
-	return s.Local.MemberTable().IsRehearsal() || l != nil && l.Rehearsal != nil && l.Rehearsal()
+	return s.Local.MemberTable().IsRehearsal() || s.cfg.IsRehearsal != nil && s.cfg.IsRehearsal()
 }

@@ -3,15 +3,11 @@ package member
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/feature/autopilot"
-	"github.com/kvorum/kvorum/internal/feature/backup"
-	"github.com/kvorum/kvorum/internal/feature/migration"
-	"github.com/kvorum/kvorum/internal/feature/shares"
-	"github.com/kvorum/kvorum/internal/feature/witness"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -43,6 +39,12 @@ var ErrRemoved = replica.ErrRemoved
 // cluster.
 var ErrWiped = replica.ErrWiped
 
+// ErrNeedsRepair is the stop reason of a member that has stopped in order to be replaced.
+var ErrNeedsRepair = errors.New("the member's data is unusable")
+
+// ErrOutdated is like ErrNeedsRepair, and wraps it, for a data directory that is not corrupt.
+var ErrOutdated = fmt.Errorf("%w", ErrNeedsRepair)
+
 // Server is a running member. Its fields do not change after Open, and its methods are safe for
 // concurrent use.
 type Server struct {
@@ -63,30 +65,25 @@ type Server struct {
 
 	// The components, which work in the background; see components.go.
 	Admission  *admission.Cluster
-	Archiver   *backup.Archiver // nil if no archive is configured
-	Autopilot  *autopilot.Pilot // exists even if it is disabled
 	Disk       *space.Disk
 	Integrity  *integrity.Monitor
 	Reports    *peerrpc.Reports
 	Space      *space.Manager
-	Witness    *witness.Manager
 	handshaker *handshake.Handshaker
-	migrator   *migration.Migrator
 	preference *members.PreferenceAgent
-	shares     *shares.Guard // nil without Tuning.KubernetesShares
 	upgrade    *upgrade.Coordinator
 	tasks      *supervisor.Supervisor
+
+	extensions Extensions
 
 	cfg   Config
 	since time.Time // start time
 	dir   *datadir.Dir
-	store *database
+	store *store.Store
 	book  addressBook
 	pacer snapshotPacer
 
 	newPeerURLs []string // new peer URLs to announce, or nil
-	// formerArchive is the archive that this member had before it restarted without one, or "".
-	formerArchive string
 	// accessUnconfirmed is set if an unconfirmed entry may change users or permissions.
 	accessUnconfirmed atomic.Bool
 
@@ -94,10 +91,6 @@ type Server struct {
 	once   sync.Once
 	closed error
 }
-
-// database is the handle through which the services use the store. The store calls some of them
-// while it opens, so they are created first, and Store is nil until then.
-type database struct{ *store.Store }
 
 // State is the part of store.Store that the process of a member may read without authorization.
 type State interface {

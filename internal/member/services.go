@@ -4,13 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/cluster/membership"
-	"github.com/kvorum/kvorum/internal/feature/migration"
+	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/member/access"
@@ -30,33 +31,35 @@ import (
 	"github.com/kvorum/kvorum/replica"
 )
 
-// assemble creates the core, the services and the components of a member whose data directory has
-// been claimed. The store and the engine are not open yet, so nothing here may call their methods,
-// or bind them as method values.
-func (s *Server) assemble(have datadir.Identity) (err error) {
+// assemble creates the core, the services and the components of a member whose store is open. The
+// engine is not, because it calls them while it opens.
+func (s *Server) assemble(have datadir.Identity, jwt *auth.JWT, damage *integrity.Notifier) error {
 	c := &s.cfg
 	s.Local = local.New(local.Config{
 		ID: have.Member, Cluster: have.Cluster, Name: c.Name, Disk: have.Disk,
-		Logical: c.Logical != nil, ElectionTimeout: c.electionTimeout(),
+		Policy: c.Policy.Policy, ElectionTimeout: c.ElectionTimeout(),
 		RequestLimits: c.RequestLimits, Store: s.store,
 		Unfit: func() bool { return s.Integrity.Unfit() }, Observer: c.Observer, Logger: c.Logger,
 	})
 	s.tasks, s.Reports = supervisor.New(s.Local, s.ended), &peerrpc.Reports{Local: s.Local}
-	if s.Witness, err = s.newWitness(); err != nil {
-		return err
+	s.Space = &space.Manager{
+		Policy: space.Manual{}, Local: s.Local, Store: s.store, Limits: c.Tuning.Space,
 	}
+	s.Watches = &keys.Watches{
+		Local: s.Local, Auth: s.Auth, Store: s.store, Settings: c.WatchSettings,
+		Hub: watch.NewHub(s.store, s.watchOptions()),
+	}
+	s.Admission = s.newAdmission()
+	s.Watches.Admission = s.Admission
+	s.Auth.Authorizer = s.newAuthorizer(jwt)
+	s.Auth.Unguarded = func() auth.Unguarded { return auth.Unguarded{} }
 	if err := s.openAudit(); err != nil {
 		return err
 	}
 	counted := new(traffic.History)
 	s.assembleRequests(counted)
 	s.Cluster, s.handshaker = s.newCluster(), s.newHandshaker()
-	s.migrator = s.newMigrator(have.Etcd)
-	s.Auth.Unguarded = s.migrator.Unguarded
-	s.Integrity, s.Archiver = s.newIntegrity(), s.newArchiver()
-	if s.Autopilot = s.newAutopilot(); c.Autopilot || c.Logical != nil {
-		s.Space.Policy = s.Autopilot
-	}
+	s.Integrity = s.newIntegrity(damage)
 	s.Maintenance, s.Snapshots = s.newMaintenance(), s.newSnapshots()
 	s.Monitor = s.newMonitor(counted)
 	s.handshaker.ReleaseOf = s.Monitor.ReleaseOf
@@ -71,60 +74,49 @@ func (s *Server) assemble(have datadir.Identity) (err error) {
 // assembleRequests creates the request pipeline, and the services for keys, leases and users.
 func (s *Server) assembleRequests(counted *traffic.History) {
 	c := &s.cfg
-	s.Space = &space.Manager{
-		Policy: space.Manual{}, Local: s.Local, Store: s.store, Limits: c.Tuning.Space,
-	}
-	if s.shares != nil {
-		s.shares.Store = s.store
-	}
 	s.Leases = &leases.Service{Local: s.Local, Auth: s.Auth, Store: s.store}
 	s.Leases.OpenLessor(s.store, s.Admission.LeaseRevoked)
 	s.Requests = request.New(s.Local, s.Auth, request.Config{
 		Store:     s.store,
 		Admission: s.Admission, Space: s.Space, Lessor: s.Leases.Lessor, Tasks: s.tasks,
-		MinLeaseTTL: c.minLeaseTTL(), Traffic: counted, SendRate: &s.pacer.Controller,
+		MinLeaseTTL: c.MinLeaseTTL(), Traffic: counted, SendRate: &s.pacer.Controller,
 	})
 	s.Space.Propose, s.Leases.Requests = s.Requests.Propose, s.Requests
 	s.Keys = &keys.Service{Local: s.Local, Auth: s.Auth, Requests: s.Requests, Store: s.store}
-	s.Watches = &keys.Watches{
-		Local: s.Local, Auth: s.Auth, Admission: s.Admission, Store: s.store,
-		Settings: c.WatchSettings,
-	}
 	s.Accounts = access.NewAccounts(s.Auth.Authorizer, s.Requests.Command,
 		func() *pb.ResponseHeader { return s.Local.FillHeader(nil) }, s.Local.Bounded)
-	if l := c.Logical; l != nil {
-		s.Space.Limits, s.Space.Changed = l.Space, l.SpaceChanged
-		s.Leases.Hold = l.HoldLeases
-		s.Accounts.CheckDisable = func(ctx context.Context) error {
-			return l.checkAuthDisable(ctx, s.Auth)
-		}
-	}
 }
 
-// openAuthorizer precedes assemble, so that invalid token options leave no data directory behind.
-func (s *Server) openAuthorizer() (err error) {
-	s.Auth.Authorizer, err = access.New(access.Config{
-		Authentication: s.cfg.Authentication, Store: s.store, Logger: s.cfg.Logger,
+// loadJWT returns nil unless --auth-token selects JWTs.
+func (c Config) loadJWT() (*auth.JWT, error) {
+	jwt, err := c.Authentication.LoadJWT(c.Logger)
+	if err != nil {
+		return nil, fmt.Errorf("authentication: %w", err)
+	}
+	return jwt, nil
+}
+
+func (s *Server) newAuthorizer(jwt *auth.JWT) *access.Authorizer {
+	return access.New(access.Config{
+		Authentication: s.cfg.Authentication, JWT: jwt, Store: s.store, Logger: s.cfg.Logger,
 		AdmitPassword: s.Admission.BeginPasswordCheck,
-		CatchUp:       func(ctx context.Context) error { return s.Local.Barrier(ctx) },
+		CatchUp:       s.Local.Barrier,
 		Expired:       s.isExpiredOnLeader,
 		Unconfirmed:   s.isAccessUnconfirmed,
-		Unguarded:     func(req proto.Message) bool { return s.migrator.IsUnguardedWrite(req) },
-		Changed:       func() { s.Watches.Recheck() },
-		Denied:        func(ctx context.Context, err error) { s.Auth.Audit.RecordDenial(ctx, err) },
+		Unguarded: func(req proto.Message) bool {
+			return s.extensions.UnguardedWrite != nil && s.extensions.UnguardedWrite(req)
+		},
+		Changed: s.Watches.Recheck,
+		Denied:  func(ctx context.Context, err error) { s.Auth.Audit.RecordDenial(ctx, err) },
 		LoggedIn: func(ctx context.Context, operation, user string, err error) {
 			s.Requests.ReportLogin(ctx, operation, user, err)
 		},
 	})
-	if err != nil {
-		return fmt.Errorf("authentication: %w", err)
-	}
-	return nil
 }
 
 func (s *Server) newCluster() *members.Service {
 	c := &s.cfg
-	service := &members.Service{Local: s.Local, Auth: s.Auth, Witness: s.Witness, Gone: c.Gone}
+	service := &members.Service{Local: s.Local, Auth: s.Auth, Gone: c.Gone}
 	s.book.changed = make(chan struct{}, 1)
 	service.OpenManager(membership.Manager{
 		Rules: c.Rules, Tick: c.TickInterval, Changed: s.book.changed,
@@ -145,71 +137,51 @@ func (s *Server) newMaintenance() *maintenance.Service {
 		Tasks: s.tasks,
 	}
 	service.OpenChecker(integrity.Checker{
-		CheckSchedule: s.cfg.CheckSchedule, Since: s.since, Requested: &s.migrator.CompareKeys,
+		CheckSchedule: s.cfg.CheckSchedule, Since: s.since, Requested: new(atomic.Bool),
 	})
 	return service
 }
 
 func (s *Server) newSnapshots() *maintenance.Snapshots {
-	service := &maintenance.Snapshots{
+	return &maintenance.Snapshots{
 		Local: s.Local, Auth: s.Auth, Admission: s.Admission, Store: s.store,
-		Supported: s.cfg.supportedVersion(), KeptVersions: s.migrator.SnapshotVersions,
-		EtcdRelease: s.migrator.SnapshotRelease, Convert: migration.Snapshot,
-		Revocations: s.cfg.RevocationLists,
+		Supported: s.cfg.supportedVersion(), Revocations: s.cfg.RevocationLists,
 	}
-	if hosted := s.cfg.Hosted; hosted != nil {
-		service.Hosted = func(cluster uint64) (*maintenance.Snapshots, func(bool) error) {
-			handle, authorize := hosted.Member(cluster)
-			if member := serverOf(handle); member != nil {
-				return member.Snapshots, authorize
-			}
-			return nil, nil
-		}
-	}
-	return service
 }
 
 func (s *Server) newMonitor(counted *traffic.History) *monitor.Service {
 	c := &s.cfg
 	from := &monitor.Sources{
 		Local: s.Local, Store: s.store, Admission: s.Admission, Audit: s.Auth.Audit,
-		Archiver: s.Archiver, Autopilot: s.Autopilot, Histories: s.handshaker.Histories,
-		Integrity: s.Integrity, Witness: s.Witness, Migration: s.migrator, Quota: s.Space.Quota,
+		Histories: s.handshaker.Histories, Integrity: s.Integrity, Quota: s.Space.Quota,
 		LeaseCounts: s.Leases.Lessor.Counts, RequestCounts: s.Requests.Counts,
-		WatchCounts: func() watch.Counts { return s.Watches.Hub.Counts() },
+		WatchCounts: s.Watches.Hub.Counts,
 
 		Supported: c.supportedVersion(), FS: c.FS, DataDir: c.DataDir, Version: c.Version,
 		ForceNewCluster: c.ForceNewCluster, HoldUpgrade: c.HoldUpgrade,
-		LeaderPriority: c.LeaderPriority, Shares: s.shares,
+		LeaderPriority: c.LeaderPriority,
 	}
 	meter := &monitor.Meter{Sources: from, Network: &monitor.Network{
 		Sources: from, Reports: s.Reports, Enabled: c.Observer != nil,
-		Prober:     bootstrap.PeerClient{TLS: c.PeerTLS, Dialer: c.PeerDialer}.Prober(),
-		RootSurvey: cmp.Or(c.Logical, new(Logical)).SurveyLinks,
+		Prober: bootstrap.PeerClient{TLS: c.PeerTLS, Dialer: c.PeerDialer}.Prober(),
 	}}
 	inspector := &monitor.Inspector{
-		Sources: from, Meter: meter, StatePath: s.dir.StatePath, VerifyFiles: s.verifyFiles,
+		Sources: from, Meter: meter, StatePath: s.dir.StatePath, VerifyFiles: s.VerifyFiles,
 		Machine: c.Machine, Safeguards: c.Safeguards,
 		OldCopies: func() ([]string, int64) {
 			corrupt, _ := s.store.KeptDatabases() // CheckFiles reports an unreadable directory
 			return datadir.OldCopies(c.FS, c.DataDir, c.LogDir, corrupt)
 		},
 	}
-	inspector.Observers = s.observers(inspector)
-	service := &monitor.Service{
+	return &monitor.Service{
 		Sources: from, Meter: meter, Inspector: inspector, Auth: s.Auth, Reports: s.Reports,
 		Traffic: counted, InitialRevision: s.handshaker.InitialRevision,
 		InitialHash: s.handshaker.InitialHash, Preflight: s.preflight,
-		CheckBackup: s.Archiver.Check,
 	}
-	if c.Hosted != nil {
-		service.Hosted = c.Hosted.Positions
-	}
-	return service
 }
 
-// verifyFiles checks the data directory of the running member; see datadir.Verify.
-func (s *Server) verifyFiles() (id datadir.Identity, err error) {
+// VerifyFiles checks the data directory of the running member; see datadir.Verify.
+func (s *Server) VerifyFiles() (id datadir.Identity, err error) {
 	err = s.dir.Exclusively(func() (err error) {
 		id, err = datadir.Verify(s.cfg.FS, s.cfg.DataDir, s.cfg.LogDir)
 		return err

@@ -5,13 +5,14 @@ import (
 	"io"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/feature/shares"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/member/admission"
+	"github.com/kvorum/kvorum/internal/member/integrity"
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/member/monitor"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
 	"github.com/kvorum/kvorum/replica/group"
@@ -21,54 +22,61 @@ import (
 // DefaultWarnApply is the default threshold for logging a slow apply.
 const DefaultWarnApply = 100 * time.Millisecond
 
-// openStore opens the database. A member may run without one only on a Raft log of its own.
-func (s *Server) openStore(needsDatabase bool) error {
+// openStore opens the database. It calls no service before attachStore.
+func (s *Server) openStore(have datadir.Identity, damage *integrity.Notifier) (err error) {
 	opts := s.storeOptions()
 	opts.LogTruncated = func() group.Index {
 		return raftlog.LastTruncated(s.cfg.FS, s.dir.LogPath())
 	}
-	if opts.OnDamage = s.Integrity.Notify; s.cfg.DecideCorrupt != nil {
+	opts.OnDamage = damage.Notify
+	if s.cfg.DecideCorrupt != nil {
+		// A member may run without a database only on a Raft log of its own.
+		needsDatabase := s.cfg.FollowsEtcd || s.cfg.ForceNewCluster ||
+			have.ForceNew == datadir.ForceNewStarted
 		opts.OnCorruptOpen = func(cause error, last group.Configuration) error {
 			return s.cfg.DecideCorrupt(cause,
-				!needsDatabase && last.Contains(s.Local.ID()) && !last.IsQuorum(s.Local.ID()))
+				!needsDatabase && last.Contains(have.Member) && !last.IsQuorum(have.Member))
 		}
 	}
-	state, err := store.Open(opts)
-	if err == nil {
-		s.attachStore(state)
-	}
+	s.store, err = store.Open(opts)
 	return err
 }
 
-// attachStore connects an open store to the services.
-func (s *Server) attachStore(state *store.Store) {
-	s.store.Store = state
-	s.Watches.Hub = watch.NewHub(state, s.watchOptions())
+// attachStore lets the store call the services. It precedes the first Apply.
+func (s *Server) attachStore() {
 	observer := storeObserver{s.Watches.Hub, s.Admission}
-	if s.shares == nil {
-		state.Observe(observer)
+	if s.extensions.Sizes == nil { // the store then skips the work for each key
+		s.store.Observe(observer)
 	} else {
-		s.shares.Open()
-		state.Observe(sharesObserver{observer, s.shares})
+		s.store.Observe(sizeObserver{observer, s.extensions.Sizes})
 	}
-	state.ObserveTokens(s.Auth.Tokens())
+	s.store.ObserveTokens(s.Auth.Tokens())
+	s.store.ObserveLeases(s.Leases.Lessor)
+	s.store.ObserveMembers(s.book.update)
+	s.store.PruneUrgentlyIf(s.Space.PruneUrgently)
+}
+
+// StoreOptions returns Config.Store with the settings that follow from the process.
+func (c Config) StoreOptions() store.Options {
+	opts := c.Store
+	opts.OpenTables, opts.OnIndexBuild = fdlimit.Tables(), growInHugePages
+	return opts
 }
 
 func (s *Server) storeOptions() store.Options {
-	opts := s.cfg.Store
-	opts.FS, opts.Dir, opts.Logger = s.cfg.FS, s.dir.StatePath(), s.cfg.Logger
-	if l := s.cfg.Logical; l != nil {
-		opts.FS = l.StoreFS(opts.FS)
+	opts := s.cfg.StoreOptions()
+	opts.Dir, opts.Logger = s.dir.StatePath(), s.cfg.Logger
+	if s.cfg.StoreFS != nil {
+		opts.FS = s.cfg.StoreFS(s.cfg.FS)
 	} else {
-		opts.FS = disk.AwaitingSpace(opts.FS, s.Disk.AwaitSpace)
+		opts.FS = disk.AwaitingSpace(s.cfg.FS, s.Disk.AwaitSpace)
 	}
-	opts.OpenTables, opts.Sleep = fdlimit.Tables(), time.Sleep
-	limitStore(&opts, s.Admission.Limits())
-	opts.Leases, opts.Members, opts.OnIndexBuild = s.Leases.Lessor, s.book.update, growInHugePages
-	opts.Pruned, opts.Applied = s.Local.Observer.Pruned, s.Local.Observer.Applied
-	opts.PruneUrgently = s.Space.PruneUrgently
-	opts.Now, opts.SlowApply = time.Now, s.cfg.Tuning.WarnApply
-	opts.SlowApply = cmp.Or(opts.SlowApply, DefaultWarnApply)
+	limitStore(&opts, s.cfg.Controller.Limits())
+	if o := s.cfg.Observer; o != nil {
+		opts.Pruned, opts.Applied = o.Pruned, o.Applied
+	}
+	opts.Now, opts.Sleep = time.Now, time.Sleep
+	opts.SlowApply = cmp.Or(s.cfg.WarnApply, DefaultWarnApply)
 	return opts
 }
 
@@ -84,19 +92,19 @@ func (o storeObserver) Installed(revision int64) {
 	o.admission.SnapshotInstalled()
 }
 
-// sharesObserver also passes the changes of the store to the Kubernetes shares.
-type sharesObserver struct {
+// sizeObserver also passes the changes of the store to Extensions.Sizes.
+type sizeObserver struct {
 	storeObserver
-	shares *shares.Guard
+	sizes SizeObserver
 }
 
 // Resized implements store.SizeObserver.
-func (o sharesObserver) Resized(r mvcc.Resize) { o.shares.Resized(r) }
+func (o sizeObserver) Resized(r mvcc.Resize) { o.sizes.Resized(r) }
 
-// Installed also notifies the shares.
-func (o sharesObserver) Installed(revision int64) {
+// Installed also notifies Extensions.Sizes.
+func (o sizeObserver) Installed(revision int64) {
 	o.storeObserver.Installed(revision)
-	o.shares.Installed()
+	o.sizes.Installed()
 }
 
 // timedStore wraps the store to measure flushes and incoming snapshots.

@@ -4,9 +4,9 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/feature/autopilot"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/member/peerrpc"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 )
@@ -14,16 +14,16 @@ import (
 // bundlePart is a member's part of "kvorum status --bundle". It must contain no keys, values or
 // credentials, so it has neither the server log nor the slow requests.
 type bundlePart struct {
-	Name          string            `json:"name"`
-	Version       string            `json:"version"`
-	Commit        string            `json:"commit,omitempty"`
-	Platform      string            `json:"platform"`
-	CPUs          int               `json:"cpus,omitempty"`
-	Started       time.Time         `json:"started"`
-	Configuration map[string]string `json:"configuration"`
-	Events        []bundleEvent     `json:"events"`
-	Autopilot     *autopilot.View   `json:"autopilot,omitempty"`
-	Metrics       map[string]string `json:"metrics"`
+	Name          string                 `json:"name"`
+	Version       string                 `json:"version"`
+	Commit        string                 `json:"commit,omitempty"`
+	Platform      string                 `json:"platform"`
+	CPUs          int                    `json:"cpus,omitempty"`
+	Started       time.Time              `json:"started"`
+	Configuration map[string]string      `json:"configuration"`
+	Events        []bundleEvent          `json:"events"`
+	Autopilot     *monitor.AutopilotView `json:"autopilot,omitempty"`
+	Metrics       map[string]string      `json:"metrics"`
 	// Production is read by "kvorum check production". A logical cluster has none.
 	Production *health.Review `json:"production,omitempty"`
 }
@@ -45,9 +45,10 @@ func (d *servers) bundleReporter(cfg *Config, member *member.Server) peerrpc.Rep
 			Name: cfg.Server.Name, Version: Version, Commit: cfg.Program.Commit,
 			Platform:      runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH,
 			Started:       d.diagnostics.Began.UTC(),
-			Configuration: cfg.Flags, Autopilot: member.Autopilot.View(), Events: []bundleEvent{},
+			Configuration: cfg.Flags, Autopilot: member.Monitor.AutopilotView(),
+			Events: []bundleEvent{},
 		}
-		if cfg.Server.Logical == nil {
+		if !cfg.Server.SharesMachine {
 			part.CPUs, part.Production = runtime.NumCPU(), reviewSettings(cfg, member)
 		}
 		for _, e := range d.diagnostics.Events() {

@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/feature/logical"
 	"github.com/kvorum/kvorum/internal/feature/migration"
+	"github.com/kvorum/kvorum/internal/feature/pki"
 	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/health"
@@ -35,6 +36,9 @@ type Config struct {
 	// Server configures the member. The node sets its PeerListeners, PeerTLS, HasQuorum and
 	// Observer.
 	Server member.Config
+	// MigrationMemory holds the process's memory limit, if it is known, for the checks before a
+	// migration from etcd.
+	MigrationMemory migration.Memory
 
 	// These are the listen URLs. Clients serve gRPC and HTTP, or only gRPC if HTTPClients is set.
 	// Peers accept connections from other members. Metrics are additional URLs for metrics, and
@@ -50,7 +54,9 @@ type Config struct {
 	// SharedCRLFile, if set, has signed revocation lists, which the members exchange. loadTLS loads
 	// them into revocations.
 	SharedCRLFile string
-	revocations   *revocations
+	revocations   *pki.Revocations
+	// tenant is the name of the member's logical cluster, or "" for the root.
+	tenant string
 
 	// GRPC configures the gRPC server for clients.
 	GRPC etcd.Settings

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/feature/autopilot"
 	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/disk"
@@ -159,8 +158,8 @@ func (e joiner) observeFounders(ctx context.Context, f *lifecycle.Founding, all 
 func (e joiner) queryFounder(ctx context.Context, urls []string) (used, responded bool) {
 	peers := e.peerClient()
 	for _, url := range urls {
-		var r autopilot.Request
-		if peers.Post(ctx, url, autopilot.Path, autopilot.Poll{}, &r) == nil && r.Empty {
+		var r bootstrap.RepairRequest
+		if peers.Post(ctx, url, bootstrap.PollPath, bootstrap.Poll{}, &r) == nil && r.Empty {
 			return r.Earlier, true
 		}
 		found, err := peers.Probe(ctx, bootstrap.Address{URL: url})

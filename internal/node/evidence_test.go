@@ -10,7 +10,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/feature/autopilot"
 	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/raft/history"
@@ -38,8 +37,8 @@ func TestRunningFoundersAreNotReportedAsDown(t *testing.T) {
 	cfg.Server.InitialCluster = make(map[string][]string)
 	for name, responses := range map[string]map[string]any{
 		"down":  {},
-		"empty": {autopilot.Path: autopilot.Request{Empty: true}},
-		"wiped": {autopilot.Path: autopilot.Request{Empty: true, Earlier: true}},
+		"empty": {bootstrap.PollPath: bootstrap.RepairRequest{Empty: true}},
+		"wiped": {bootstrap.PollPath: bootstrap.RepairRequest{Empty: true, Earlier: true}},
 		"used":  {"/members": used},
 		"new":   {"/members": unused, bootstrap.PositionPath: bootstrap.LogPosition{Member: 1}},
 		"crashed": {

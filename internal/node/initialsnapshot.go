@@ -107,7 +107,7 @@ func (e joiner) withInitialSnapshot(
 			Source: &migration.SnapshotFile{FS: member.FS, Path: path},
 			Review: func(l *restore.Loaded) error {
 				return cmp.Or(checkPlainRestore(ctx, member, l),
-					e.checkSnapshotRevocations(l.Outside.Revocations))
+					e.revocationSettings().CheckSnapshot(l.Outside.Revocations))
 			},
 		}
 		job.CompareWithKept(member.FS, member.DataDir)

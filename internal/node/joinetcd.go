@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
+	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/feature/migration/etcdpeer"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/util/wait"
@@ -59,7 +60,7 @@ func (e joiner) usesEtcdProtocol(
 	if !etcd {
 		return false, nil
 	}
-	if err := e.Server.Preflight().CheckJoin(ctx, members); err != nil {
+	if err := migration.PreflightOf(e.Server, e.MigrationMemory).CheckJoin(ctx, members); err != nil {
 		return false, &usage.Error{Err: err}
 	}
 	return true, nil

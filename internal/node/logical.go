@@ -13,6 +13,7 @@ import (
 	"strconv"
 
 	"github.com/kvorum/kvorum/internal/api/portmux"
+	"github.com/kvorum/kvorum/internal/feature/backup"
 	"github.com/kvorum/kvorum/internal/feature/logical"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/admission"
@@ -29,8 +30,8 @@ func openMachine(cfg *Config, clients *certificates, leftBehind bool) (*logical.
 	m, err := logical.Open(logical.Config{
 		Root: root.Server, Hosting: cfg.Hosting, LeftBehind: leftBehind,
 		TLS: secure, ClientCerts: secure && clients.Options.RequiresCertificates(),
-		Open: func(ctx context.Context, member member.Config) (logical.Member, error) {
-			return openLogicalMember(ctx, &root, member)
+		Open: func(ctx context.Context, c member.Config, w logical.Wiring) (logical.Member, error) {
+			return openLogicalMember(ctx, &root, c, w)
 		},
 		Listen: func(port int, divert logical.Divert) (io.Closer, error) {
 			return root.listenLogical(urls, port, clients, divert)
@@ -42,7 +43,6 @@ func openMachine(cfg *Config, clients *certificates, leftBehind bool) (*logical.
 	cfg.Server.Store.CatalogChanged = m.CatalogChanged
 	cfg.Server.CheckRemoval = m.Removals.CheckRemoval
 	cfg.Server.CheckReplacement = m.Removals.CheckReplacement
-	cfg.Server.Hosted = m.Hosted
 	return m, nil
 }
 
@@ -116,10 +116,10 @@ type logicalMember struct {
 
 // openLogicalMember implements logical.Config.Open. c is the configuration of the root.
 func openLogicalMember(
-	ctx context.Context, c *Config, member member.Config,
+	ctx context.Context, c *Config, server member.Config, wiring logical.Wiring,
 ) (logical.Member, error) {
 	cfg := Config{
-		Server: member, GRPC: c.GRPC, HTTP: c.HTTP, Program: c.Program,
+		Server: server, GRPC: c.GRPC, HTTP: c.HTTP, Program: c.Program, tenant: wiring.Name,
 		Removed: "this member has been removed from the logical cluster; stopping",
 	}
 	// Profiles show the memory of all clusters, and the archive's URL is the root's.
@@ -128,7 +128,7 @@ func openLogicalMember(
 	inbox := portmux.NewInbox(new(net.TCPAddr))
 	l := &listeners{client: []net.Listener{inbox}}
 	l.split(nil)
-	n, err := start(ctx, cfg, l, nil)
+	n, err := start(ctx, cfg, l, nil, tenantFeatures(wiring))
 	if err != nil {
 		return nil, err
 	}
@@ -137,8 +137,10 @@ func openLogicalMember(
 
 func (m logicalMember) Server() *member.Server { return m.member }
 
+func (m logicalMember) Backup() *backup.Archiver { return m.backup }
+
 func (m logicalMember) Serve(conn net.Conn) {
-	if conn, ok := m.cfg.Server.Controller.Assign(conn, m.cfg.Server.Logical.ID); ok {
+	if conn, ok := m.cfg.Server.Controller.Assign(conn, m.cfg.Server.AdmissionID); ok {
 		m.inbox.Deliver(conn)
 	}
 }

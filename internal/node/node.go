@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/api/etcd"
+	"github.com/kvorum/kvorum/internal/feature/backup"
 	"github.com/kvorum/kvorum/internal/feature/logical"
 	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/member"
@@ -28,6 +29,7 @@ import (
 type Node struct {
 	cfg     Config
 	member  *member.Server
+	backup  *backup.Archiver // nil without an archive
 	servers *servers
 	// machine runs the logical clusters. It is nil in a member of one.
 	machine *logical.Machine
@@ -58,7 +60,7 @@ func Reopen(ctx context.Context, cfg Config, last lifecycle.Failure) (_ *Node, e
 	clientTLS, peerTLS, err := cfg.loadTLS(time.Now())
 	if err == nil {
 		err = cmp.Or(datadir.CheckNotHost(cfg.Server.FS, cfg.Server.DataDir),
-			cfg.checkRestoredRevocations())
+			cfg.revocationSettings().CheckRestored(cfg.Server.FS, cfg.Server.DataDir))
 	}
 	if err != nil {
 		closeListeners(cfg.ClientListeners, cfg.PeerListeners)
@@ -67,10 +69,10 @@ func Reopen(ctx context.Context, cfg Config, last lifecycle.Failure) (_ *Node, e
 	cfg.Server.Machine, cfg.Server.Next = cfg.describeMachine(clientTLS, peerTLS), cfg.next
 	cfg.Server.Controller = cfg.Server.NewController()
 	cfg.Server.Safeguards, cfg.Server.Archive = cfg.safeguards(), cfg.guardedArchive()
-	cfg.revocations.startExchange(&cfg)
+	cfg.startRevocations()
 	defer func() {
 		if err != nil {
-			cfg.revocations.stopExchange()
+			cfg.revocations.Close()
 		}
 	}()
 	listeners, err := listen(&cfg, clientTLS, peerTLS)
@@ -96,7 +98,7 @@ func Reopen(ctx context.Context, cfg Config, last lifecycle.Failure) (_ *Node, e
 		return nil, cmp.Or(ctx.Err(), err)
 	}
 	gate.addConfigured(&cfg.Server)
-	n, err := start(ctx, cfg, listeners, machine)
+	n, err := start(ctx, cfg, listeners, machine, rootFeatures(&cfg, machine))
 	if err != nil {
 		machine.Close()
 	}
@@ -107,6 +109,7 @@ func Reopen(ctx context.Context, cfg Config, last lifecycle.Failure) (_ *Node, e
 // if it fails.
 func start(
 	ctx context.Context, cfg Config, listeners *listeners, machine *logical.Machine,
+	features []member.Feature,
 ) (*Node, error) {
 	cfg.Program.Version, cfg.Server.Version = Version, Version
 	meter := metrics.New(cfg.Program)
@@ -115,7 +118,7 @@ func start(
 	history := startLoadProgress(listeners, cfg.Server.Logger)
 	cfg.Server.Store.OnLoadProgress = history.callback(ctx)
 	cfg.Server.DecideCorrupt = decideCorrupt(cfg.Server.Logger)
-	member, err := member.Open(cfg.Server)
+	member, archiver, err := openMember(&cfg, features)
 	history.end()
 	if err != nil {
 		listeners.close()
@@ -129,11 +132,11 @@ func start(
 		return nil, errors.Join(err, member.Close())
 	}
 	n := &Node{
-		cfg: cfg, member: member, machine: machine, ready: make(chan struct{}),
+		cfg: cfg, member: member, backup: archiver, machine: machine, ready: make(chan struct{}),
 		done: make(chan struct{}), redirected: make(chan time.Duration, 1),
 	}
 	if machine != nil {
-		machine.Attach(member)
+		machine.Attach(member, archiver)
 		listeners.peerGate.member.Store(member)
 	}
 	running, stop := context.WithCancel(context.Background())
@@ -205,7 +208,7 @@ func (n *Node) DialInside(ctx context.Context) (net.Conn, error) {
 func (n *Node) runNode(ctx context.Context) {
 	defer close(n.done)
 	defer n.stop()
-	defer n.cfg.revocations.stopExchange()
+	defer n.cfg.revocations.Close()
 	if n.machine != nil { // a logical cluster never bootstraps from flags
 		defer announce(n.member.Local.ClusterID(), n.ID())()
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/feature/autopilot"
 	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/lifecycle"
@@ -24,7 +23,7 @@ import (
 type observation struct {
 	lifecycle.Facts
 	cluster *bootstrap.Cluster // nil if none has responded
-	grant   autopilot.Poll     // the poll behind Replacement.Granted
+	grant   bootstrap.Poll     // the poll behind Replacement.Granted
 }
 
 // observeDisk examines the data directory, after migrating etcd's files if there are any.
@@ -72,7 +71,7 @@ func (s *starter) prepareDisk(disk lifecycle.Disk, repairs bool) (lifecycle.Disk
 	if err := s.checkBeforeMigration(); err != nil {
 		return disk, err
 	}
-	if err := member.PrepareDataDir(*c); err != nil {
+	if _, err := migration.PrepareDataDir(*c, s.MigrationMemory); err != nil {
 		return disk, err
 	}
 	id, readErr := datadir.ReadIdentity(c.FS, c.DataDir)

@@ -10,7 +10,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/feature/autopilot"
 	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
@@ -89,7 +88,7 @@ func TestRestoreUnderAWaitingMember(t *testing.T) {
 	expectRemedy("restart the member")
 
 	seen := s.observe(t.Context())
-	seen.Replacement.Granted, seen.grant.Grant = true, &autopilot.Grant{ID: 3}
+	seen.Replacement.Granted, seen.grant.Grant = true, &bootstrap.Grant{ID: 3}
 	_, err = s.execute(t.Context(), lifecycle.Decide(seen.Facts), seen)
 	if now, _ := datadir.ReadIdentity(fs, "data"); now != restored ||
 		!errors.Is(err, lifecycle.ErrNotRepaired) {

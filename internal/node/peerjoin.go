@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -31,7 +30,7 @@ type peerJoinResponse struct {
 
 // withPeerJoin adds peerJoinPath to the peer handler of a running member.
 func withPeerJoin(member *member.Server, next http.Handler) http.Handler {
-	join := netutil.GuardOrigin(jsonHandler(func(ctx context.Context, urls []string) peerJoinResponse {
+	join := netutil.GuardOrigin(bootstrap.JSONHandler(func(ctx context.Context, urls []string) peerJoinResponse {
 		resp, err := member.Cluster.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: urls})
 		if err != nil {
 			return peerJoinResponse{Error: err.Error(), Denied: member.Local.AuthEnabled()}
@@ -67,18 +66,4 @@ func (e joiner) addSelfThroughPeer(
 	}
 	return nil, 0, fmt.Errorf("failed to join cluster %x through a peer URL: %w: call MemberAdd "+
 		"on an existing member first", cluster.ID, err)
-}
-
-// jsonHandler serves the requests of bootstrap.PeerClient.Post.
-func jsonHandler[Q, R any](handle func(context.Context, Q) R) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var request Q
-		body := http.MaxBytesReader(w, r.Body, bootstrap.MaxResponseBytes)
-		if err := json.NewDecoder(body).Decode(&request); err != nil {
-			http.Error(w, "invalid request: "+err.Error(), http.StatusBadRequest)
-			return
-		}
-		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(handle(r.Context(), request))
-	})
 }

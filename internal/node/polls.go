@@ -3,17 +3,15 @@ package node
 import (
 	"context"
 	"crypto/rand"
-	"net/http"
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/feature/autopilot"
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/disk"
-	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // refusalLifetime is how long a refusal counts after the last poll that repeated it.
@@ -23,36 +21,36 @@ const refusalLifetime = 5 * time.Second
 // responses. Package autopilot describes the protocol. It is safe for concurrent use.
 type pollServer struct {
 	member   member.Config
-	holdings autopilot.Holdings
+	holdings bootstrap.Holdings
 	// claimed is canceled once a cluster has reported that a member has run at this address.
 	claimed     context.Context
 	markClaimed context.CancelFunc
 
 	mu      sync.Mutex
-	request autopilot.Request // zero after close
+	request bootstrap.RepairRequest // zero after close
 	// decided is the grant or the last refusal, which arrived at decidedAt.
-	decided   autopilot.Poll
+	decided   bootstrap.Poll
 	decidedAt time.Time
 }
 
 func (s *starter) servePolls() *pollServer {
-	r := autopilot.Request{
+	r := bootstrap.RepairRequest{
 		Instance: rand.Text(), Name: s.Server.Name, Reason: command.Shorten(s.disk.Reason),
 		Cluster: s.identity.Cluster, Member: s.identity.Member,
 		// If the disk is mounted later, its files must be verified first.
-		Location: autopilot.Locate(s.Server.DataDir, s.Server.LogDir),
+		Location: bootstrap.Locate(s.Server.DataDir, s.Server.LogDir),
 	}
 	if s.disk.State == lifecycle.Empty {
 		r.Empty, r.Earlier, r.Member = true, true, 0
 	}
 	p := &pollServer{member: s.Server, holdings: s.disk.Holdings, request: r}
 	p.claimed, p.markClaimed = context.WithCancel(context.Background())
-	s.listeners.peerStartupMux(s.Server.Logger).Handle("POST "+autopilot.Path,
-		pollHandler(p.handle))
+	s.listeners.peerStartupMux(s.Server.Logger).Handle("POST "+bootstrap.PollPath,
+		bootstrap.PollHandler(p.handle))
 	return p
 }
 
-func (p *pollServer) handle(poll autopilot.Poll) autopilot.Request {
+func (p *pollServer) handle(poll bootstrap.Poll) bootstrap.RepairRequest {
 	r := p.record(poll)
 	if r.Instance == "" {
 		return r
@@ -67,7 +65,7 @@ func (p *pollServer) handle(poll autopilot.Poll) autopilot.Request {
 	return r
 }
 
-func (p *pollServer) record(poll autopilot.Poll) autopilot.Request {
+func (p *pollServer) record(poll bootstrap.Poll) bootstrap.RepairRequest {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := p.request
@@ -79,8 +77,8 @@ func (p *pollServer) record(poll autopilot.Poll) autopilot.Request {
 	}
 	if err := p.holdings.Check(poll.History); err != nil && poll.Cluster != 0 {
 		// The request is withheld, so that the cluster adds no member that would never start.
-		poll = autopilot.Poll{Instance: r.Instance, Refusal: err.Error(), NoQuorum: true}
-		r = autopilot.Request{Unproven: err.Error(), History: p.holdings.History}
+		poll = bootstrap.Poll{Instance: r.Instance, Refusal: err.Error(), NoQuorum: true}
+		r = bootstrap.RepairRequest{Unproven: err.Error(), History: p.holdings.History}
 	}
 	if poll.Instance == p.request.Instance && p.decided.Grant == nil {
 		p.decided, p.decidedAt = poll, time.Now()
@@ -89,16 +87,16 @@ func (p *pollServer) record(poll autopilot.Poll) autopilot.Request {
 }
 
 // decision returns the grant, a recent refusal, or the zero Poll.
-func (p *pollServer) decision() autopilot.Poll {
+func (p *pollServer) decision() bootstrap.Poll {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.decided.Grant == nil && time.Since(p.decidedAt) > refusalLifetime {
-		return autopilot.Poll{}
+		return bootstrap.Poll{}
 	}
 	return p.decided
 }
 
-// setEarlier updates autopilot.Request.Earlier.
+// setEarlier updates bootstrap.RepairRequest.Earlier.
 func (p *pollServer) setEarlier(earlier bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -111,25 +109,6 @@ func (p *pollServer) close() {
 	if p != nil {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.request = autopilot.Request{}
+		p.request = bootstrap.RepairRequest{}
 	}
-}
-
-// pollHandler serves autopilot.Path.
-func pollHandler(handle func(autopilot.Poll) autopilot.Request) http.Handler {
-	return jsonHandler(func(_ context.Context, poll autopilot.Poll) autopilot.Request {
-		return handle(poll)
-	})
-}
-
-// withAutopilot adds autopilot.Path to the peer handler of a running member.
-func withAutopilot(pilot *autopilot.Pilot, next http.Handler) http.Handler {
-	polls := netutil.GuardOrigin(pollHandler(pilot.HandlePoll))
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodPost && r.URL.Path == autopilot.Path {
-			polls.ServeHTTP(w, r)
-			return
-		}
-		next.ServeHTTP(w, r)
-	})
 }

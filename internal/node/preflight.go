@@ -37,10 +37,10 @@ func (c Config) Preflight(ctx context.Context) (notes []string, err error) {
 		return nil, err
 	}
 	if err := cmp.Or(datadir.CheckNotHost(c.Server.FS, c.Server.DataDir),
-		c.checkMarker(), c.checkRestoredRevocations()); err != nil {
+		c.checkMarker(), c.revocationSettings().CheckRestored(c.Server.FS, c.Server.DataDir)); err != nil {
 		return nil, err
 	}
-	id, err := c.Server.CheckOpen()
+	id, err := c.Server.CheckOpen(c.hasEtcdData())
 	if err != nil {
 		return nil, openError(c.Server.DataDir, err)
 	}
@@ -102,7 +102,7 @@ func (c Config) Preflight(ctx context.Context) (notes []string, err error) {
 func (c Config) CheckSettings() error {
 	c = c.withDefaults()
 	_, _, err := c.readTLS()
-	return cmp.Or(err, c.checkDistinctAddresses(), c.Server.CheckSettings())
+	return cmp.Or(err, c.checkDistinctAddresses(), c.Server.CheckSettings(c.hasEtcdData()))
 }
 
 // checkBeforeMigration finds the invalid settings that would otherwise stop the member only after
@@ -117,7 +117,7 @@ func (c *Config) checkBeforeMigration() error {
 		s.AuthToken = "" // its keys can be read only once
 	}
 	s.Logger = nil // member.Open logs the same warnings
-	return s.CheckSettings()
+	return s.CheckSettings(c.hasEtcdData())
 }
 
 // checkBootstrap returns the reason why a member without data would not bootstrap its cluster.
@@ -318,8 +318,13 @@ func (c *Config) describeMachine(clients, peers *certificates) monitor.Machine {
 		ObserveTLS: func() []health.Observation {
 			now := time.Now()
 			return slices.Concat(peers.observe(now), clients.observe(now),
-				c.revocations.observe(c.Server.Archive != nil))
+				c.revocations.Observe(c.Server.Archive != nil))
 		},
-		TLSSafeguards: c.revocations.safeguards,
+		TLSSafeguards: c.revocations.Safeguards,
 	}
+}
+
+func (c *Config) hasEtcdData() bool {
+	s := c.Server.WithDefaults()
+	return migration.HasEtcdData(s.FS, s.DataDir)
 }

@@ -45,9 +45,9 @@ func reviewSettings(c *Config, member *member.Server) *health.Review {
 		"")
 	budgetBytes := member.Admission.Limits().TotalBytes
 	check(budgetBytes == 0, health.NoMemoryBudget, "")
-	check(!member.Autopilot.Active(), health.NoAutopilot, "")
+	check(!member.Space.Active(), health.NoAutopilot, "")
 
-	r := &health.Review{Observed: found.Observed, Accepted: c.revocations.accepted()}
+	r := &health.Review{Observed: found.Observed, Accepted: c.revocations.Accepted()}
 	r.Accepted.ArchiveKeys = archiveKeys(s.Archive)
 	r.Settings = make(map[string]string)
 	if budgetBytes != 0 {

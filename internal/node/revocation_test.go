@@ -27,7 +27,7 @@ func TestPeerCRLFileKeepsTheQuorum(t *testing.T) {
 		c.PeerTLS.Options.CRLFile = s.ca.Revoke("crl", true)
 	})
 	first := s.nodes[0]
-	deferred := func() int { return len(first.cfg.revocations.exchange.Deferred()) }
+	deferred := func() int { return len(first.cfg.revocations.Deferred()) }
 	s.ca.Revoke("crl", true, s.pairs[1].Serial, s.pairs[2].Serial)
 	s.await("two revocations are deferred", func() bool { return deferred() == 2 })
 	s.await("the quorum works", func() bool { return first.Local().Barrier(t.Context()) == nil })

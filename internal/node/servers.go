@@ -133,8 +133,7 @@ func startServers(
 		d.grpc.HandleHTTP(handler)
 	}
 	d.serve(d.inProcess, d.grpc.Serve)
-	peerHandler := withAutopilot(member.Autopilot, etcdhttp.NewPeer(pages))
-	peerHandler = attachRevocations(cfg.revocations, member, peerHandler)
+	peerHandler := etcdhttp.NewPeer(pages)
 	if cfg.HTTP.Embedded {
 		peerHandler = withPeerJoin(member, peerHandler)
 	}
@@ -198,7 +197,7 @@ func (d *servers) newGRPCServer(
 		Observer: d.metrics, Count: d.metrics.Count, Credentials: portmux.Credentials(),
 		Logger: d.log, Locked: gate.isClosed,
 		// A logical cluster's port routes clients to any of its members.
-		PermanentLearner: cfg.Entry.Join.Learner || cfg.Server.Logical != nil,
+		PermanentLearner: cfg.Entry.Join.Learner || cfg.tenant != "",
 
 		Admission: member.Admission, Joined: d.guards.join.Joined, Outage: member.Integrity.Outage,
 		CutOff: func() bool {
@@ -214,11 +213,8 @@ func webConfig(
 	diag *diagnostics.Recorder,
 ) etcdhttp.Config {
 	page := console.Config{ReadOnly: c.HTTP.ConsoleReadOnly, Notes: diag, History: meter.History}
-	page.Logger = c.Server.Logger
-	if l := c.Server.Logical; l != nil {
-		page.Logical = l.Name
-	}
-	if c.Up != nil && c.Server.Logical == nil {
+	page.Logger, page.Logical = c.Server.Logger, c.tenant
+	if c.Up != nil && c.tenant == "" {
 		page.Up = c.Up
 	}
 	if machine != nil {
@@ -232,7 +228,7 @@ func webConfig(
 		Settings: c.HTTP.Settings, MaxRequestBytes: member.Local.MaxRequestBytes(),
 		Shared: machine == nil, Other: rest.New(rest.MemberOf(member), c.Server.Logger),
 		Console: console.New(console.MemberOf(member), page), Pprof: c.HTTP.Profiler,
-		Metrics: meter.Handler(), Checks: meter, Migration: member.Monitor.Migration.Status,
+		Metrics: meter.Handler(), Checks: meter, Migration: member.Monitor.MigrationStatus,
 		Logger: c.Server.Logger,
 	}
 }

@@ -28,7 +28,7 @@ const (
 // is expected when the whole cluster is being stopped. Any remaining members elect a new leader.
 func (n *Node) transferLeadership(ctx context.Context) {
 	// If the successor is being stopped too, it exits before it has continued the archive.
-	n.member.Archiver.FlushBriefly()
+	n.backup.FlushBriefly()
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	if err := n.member.Cluster.HandOver(ctx); err != nil {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/feature/autopilot"
 	"github.com/kvorum/kvorum/internal/feature/logical"
 	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/member"
@@ -104,10 +103,10 @@ func prepareMember(
 // serveHosted reports to "kvorum recover" whether this member has files, and the logical clusters,
 // which run while it waits.
 func (s *starter) serveHosted() {
-	hosted, empty := s.Server.Hosted, s.disk.State == lifecycle.Empty
+	empty := s.disk.State == lifecycle.Empty
 	s.listeners.peerStartupMux(s.Server.Logger).HandleFunc("GET "+bootstrap.PositionPath,
 		func(w http.ResponseWriter, r *http.Request) {
-			bootstrap.LogPosition{Empty: empty, Clusters: hosted.Positions()}.ServeHTTP(w, r)
+			bootstrap.LogPosition{Empty: empty, Clusters: s.machine.Positions()}.ServeHTTP(w, r)
 		})
 }
 
@@ -222,7 +221,7 @@ func (s *starter) replace(
 		old.keptName = "conflict-" + s.identity.Member.String()
 	}
 	if poll := seen.grant; poll.Grant != nil {
-		old.keptName = autopilot.KeptName(poll.Grant.ID, poll.Lineage)
+		old.keptName = bootstrap.KeptName(poll.Grant.ID, poll.Lineage)
 		if strings.ContainsAny(old.keptName, `/\.`) || poll.Grant.ID == 0 {
 			return member, fmt.Errorf("%w: the cluster sent the invalid member ID and lineage %q",
 				lifecycle.ErrNotRepaired, old.keptName)

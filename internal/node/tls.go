@@ -83,7 +83,7 @@ func (c *Config) loadTLS(now time.Time) (clients, peers *certificates, err error
 			"fail", "error", err)
 		c.Server.PeerTLS = tlsconfig.FailingClient(peers.invalid(err))
 	}
-	c.revocations.loadExchangeTLS(peers)
+	c.revocations.LoadExchangeTLS(peers.port())
 	warnOfOpenPeerPort(clients, peers, c.Server.Logger)
 	return clients, peers, nil
 }

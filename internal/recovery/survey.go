@@ -15,7 +15,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/feature/autopilot"
 	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
@@ -610,11 +609,11 @@ func (s *Source) query(
 // or the zero value.
 func waitingMember(
 	ctx context.Context, peers bootstrap.PeerClient, url string,
-) (r autopilot.Request) {
+) (r bootstrap.RepairRequest) {
 	ctx, cancel := context.WithTimeout(ctx, bootstrap.ProbeTimeout)
 	defer cancel()
-	if peers.Post(ctx, url, autopilot.Path, autopilot.Poll{}, &r) != nil {
-		return autopilot.Request{}
+	if peers.Post(ctx, url, bootstrap.PollPath, bootstrap.Poll{}, &r) != nil {
+		return bootstrap.RepairRequest{}
 	}
 	return r
 }

@@ -14,7 +14,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/feature/shares"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
@@ -69,7 +68,7 @@ func (m *fakeMember) Members() []store.Member {
 	return []store.Member{{ClientURLs: urls}}
 }
 
-func (*fakeMember) KubernetesResources() ([]shares.Resource, int64) { return nil, 0 }
+func (*fakeMember) KubernetesResources() ([]monitor.Resource, int64) { return nil, 0 }
 
 func (m *fakeMember) LocalTop(_, _ time.Time) traffic.Report {
 	return traffic.Report{

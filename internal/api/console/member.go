@@ -8,7 +8,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/client/keyspb"
-	"github.com/kvorum/kvorum/internal/feature/shares"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -162,7 +161,7 @@ type MonitorService interface {
 	View(context.Context) monitor.ClusterView
 	Top(ctx context.Context, from, to time.Time, limit int) (monitor.Top, error)
 	LocalTop(from, to time.Time) traffic.Report
-	KubernetesResources() (_ []shares.Resource, quotaBytes int64)
+	KubernetesResources() (_ []monitor.Resource, quotaBytes int64)
 }
 
 // Reports is implemented by peerrpc.Reports.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/replica/group"
@@ -15,7 +16,7 @@ import (
 const newID = 9
 
 // threeMembers returns a cluster in which member 3, named c, has lost its data, and its request.
-func threeMembers() (Cluster, Request) {
+func threeMembers() (Cluster, bootstrap.RepairRequest) {
 	c := Cluster{
 		ID: 7, Active: []group.MemberID{1, 2}, Healthy: []group.MemberID{1, 2},
 		Interval: time.Minute, Now: time.Unix(1e9, 0),
@@ -28,7 +29,7 @@ func threeMembers() (Cluster, Request) {
 	}
 	location := command.Location{Member: 3, DataDir: "/mnt/disk/data", DataMount: "/mnt/disk"}
 	c.State.Locations = []command.Location{location}
-	return c, Request{Name: "c", Empty: true, Reason: "empty", Location: location, FreeBytes: -1}
+	return c, bootstrap.RepairRequest{Name: "c", Empty: true, Reason: "empty", Location: location, FreeBytes: -1}
 }
 
 // addLearner adds member 4 as the replacement of another member.
@@ -38,7 +39,7 @@ func addLearner(c *Cluster, replaces group.MemberID, disk string) {
 	c.Table.Rows = append(c.Table.Rows, m)
 }
 
-func plan(c Cluster, r Request) (group.MemberID, error) {
+func plan(c Cluster, r bootstrap.RepairRequest) (group.MemberID, error) {
 	id, _, err := c.Plan(At(c.Table, c.Table.Rows[2]), r, newID)
 	return id, err
 }
@@ -48,58 +49,58 @@ func TestReplacementPlan(t *testing.T) {
 		c.Table.Config.Voters, c.Healthy = []group.MemberID{1, 3}, []group.MemberID{1}
 	}
 	for name, tc := range map[string]struct {
-		change func(*Cluster, *Request)
+		change func(*Cluster, *bootstrap.RepairRequest)
 		id     group.MemberID
 		err    error
 	}{
-		"healthy quorum": {func(*Cluster, *Request) {}, newID, nil},
-		"no leader":      {func(c *Cluster, _ *Request) { c.Healthy = nil }, 0, ErrNoQuorum},
+		"healthy quorum": {func(*Cluster, *bootstrap.RepairRequest) {}, newID, nil},
+		"no leader":      {func(c *Cluster, _ *bootstrap.RepairRequest) { c.Healthy = nil }, 0, ErrNoQuorum},
 		"second damaged": {
-			func(c *Cluster, _ *Request) { c.Healthy = c.Healthy[:1] }, 0, ErrNoQuorum,
+			func(c *Cluster, _ *bootstrap.RepairRequest) { c.Healthy = c.Healthy[:1] }, 0, ErrNoQuorum,
 		},
-		"two members": {func(c *Cluster, _ *Request) { twoMembers(c) }, 0, ErrNoQuorum},
-		"two members and a witness": {func(c *Cluster, _ *Request) {
+		"two members": {func(c *Cluster, _ *bootstrap.RepairRequest) { twoMembers(c) }, 0, ErrNoQuorum},
+		"two members and a witness": {func(c *Cluster, _ *bootstrap.RepairRequest) {
 			twoMembers(c)
 			c.Table.Config.Witness = 99
 		}, newID, nil},
-		"only copy of writes with a witness": {func(c *Cluster, _ *Request) {
+		"only copy of writes with a witness": {func(c *Cluster, _ *bootstrap.RepairRequest) {
 			twoMembers(c)
 			c.Table.Config.Witness, c.EngagedBy = 99, 3
 		}, 0, ErrNoQuorum},
 		"still alive": {
-			func(c *Cluster, _ *Request) { c.Active = append(c.Active, 3) }, 0, ErrAlive,
+			func(c *Cluster, _ *bootstrap.RepairRequest) { c.Active = append(c.Active, 3) }, 0, ErrAlive,
 		},
-		"other name": {func(_ *Cluster, r *Request) { r.Name = "x" }, 0, ErrMismatch},
-		"other path": {func(_ *Cluster, r *Request) { r.Location.DataDir = "/x" }, 0, ErrMismatch},
-		"other log":  {func(_ *Cluster, r *Request) { r.Location.LogDir = "/x" }, 0, ErrMismatch},
+		"other name": {func(_ *Cluster, r *bootstrap.RepairRequest) { r.Name = "x" }, 0, ErrMismatch},
+		"other path": {func(_ *Cluster, r *bootstrap.RepairRequest) { r.Location.DataDir = "/x" }, 0, ErrMismatch},
+		"other log":  {func(_ *Cluster, r *bootstrap.RepairRequest) { r.Location.LogDir = "/x" }, 0, ErrMismatch},
 		"unmounted": {
-			func(_ *Cluster, r *Request) { r.Location.DataMount = "/" }, 0, ErrMismatch,
+			func(_ *Cluster, r *bootstrap.RepairRequest) { r.Location.DataMount = "/" }, 0, ErrMismatch,
 		},
 		"mounts unreadable": {
-			func(_ *Cluster, r *Request) { r.Location.DataMount = "" }, 0, ErrMismatch,
+			func(_ *Cluster, r *bootstrap.RepairRequest) { r.Location.DataMount = "" }, 0, ErrMismatch,
 		},
 		"new disk": {
-			func(_ *Cluster, r *Request) { r.Location.DataMount = "/mnt/disk/data" }, newID, nil,
+			func(_ *Cluster, r *bootstrap.RepairRequest) { r.Location.DataMount = "/mnt/disk/data" }, newID, nil,
 		},
-		"other cluster": {func(_ *Cluster, r *Request) { r.Cluster = 8 }, 0, ErrMismatch},
-		"other member":  {func(_ *Cluster, r *Request) { r.Member = 2 }, 0, ErrMismatch},
+		"other cluster": {func(_ *Cluster, r *bootstrap.RepairRequest) { r.Cluster = 8 }, 0, ErrMismatch},
+		"other member":  {func(_ *Cluster, r *bootstrap.RepairRequest) { r.Member = 2 }, 0, ErrMismatch},
 		"full disk": {
-			func(_ *Cluster, r *Request) { r.FreeBytes = spareBytes - 1 }, 0, ErrNoSpace,
+			func(_ *Cluster, r *bootstrap.RepairRequest) { r.FreeBytes = spareBytes - 1 }, 0, ErrNoSpace,
 		},
-		"too many kept": {func(_ *Cluster, r *Request) { r.Kept = MaxKept }, 0, ErrNoSpace},
+		"too many kept": {func(_ *Cluster, r *bootstrap.RepairRequest) { r.Kept = MaxKept }, 0, ErrNoSpace},
 		"first start": {
-			func(c *Cluster, _ *Request) { c.Table.Rows[2].Disk = "" }, 0, ErrFirstStart,
+			func(c *Cluster, _ *bootstrap.RepairRequest) { c.Table.Rows[2].Disk = "" }, 0, ErrFirstStart,
 		},
 		"other replacement": {
-			func(c *Cluster, _ *Request) { addLearner(c, 2, "") }, 0, ErrInProgress,
+			func(c *Cluster, _ *bootstrap.RepairRequest) { addLearner(c, 2, "") }, 0, ErrInProgress,
 		},
-		"repeated grant": {func(c *Cluster, _ *Request) { addLearner(c, 3, "") }, 4, nil},
-		"learner wiped":  {func(c *Cluster, _ *Request) { addLearner(c, 3, "d") }, newID, nil},
-		"learner unmounted": {func(c *Cluster, r *Request) {
+		"repeated grant": {func(c *Cluster, _ *bootstrap.RepairRequest) { addLearner(c, 3, "") }, 4, nil},
+		"learner wiped":  {func(c *Cluster, _ *bootstrap.RepairRequest) { addLearner(c, 3, "d") }, newID, nil},
+		"learner unmounted": {func(c *Cluster, r *bootstrap.RepairRequest) {
 			addLearner(c, 3, "d")
 			c.State.Last, r.Location.DataMount = store.Replacement{Old: 3, New: 4}, "/"
 		}, 0, ErrMismatch},
-		"learner failed before it published": {func(c *Cluster, r *Request) {
+		"learner failed before it published": {func(c *Cluster, r *bootstrap.RepairRequest) {
 			addLearner(c, 3, "")
 			r.Empty, r.Member = false, 4
 		}, newID, nil},
@@ -236,10 +237,7 @@ func TestMinorityDoesNotLimitTheQuota(t *testing.T) {
 // TestContainerVolumes starts a member whose /data is a volume, with different mounts on the host.
 func TestContainerVolumes(t *testing.T) {
 	location := func(root string) command.Location {
-		l := command.Location{Member: 3, DataDir: "/data"}
-		l.DataMount, l.DataSource = mountPoint("1 0 0:50 / / rw - overlay overlay rw\n"+
-			"2 1 8:1 "+root+" /data rw - ext4 /dev/sdb rw\n", l.DataDir)
-		return l
+		return command.Location{Member: 3, DataDir: "/data", DataMount: "/data", DataSource: root}
 	}
 	for name, tc := range map[string]struct {
 		was, now string
@@ -274,17 +272,6 @@ func TestOverwritesStayBelowTheQuota(t *testing.T) {
 		if u.SizeBytes >= quota || u.SizeBytes < 800 || keep < max((quota-live)/4, 10) ||
 			u.HasSpace() != (live <= 900) {
 			t.Fatalf("%+v keeps %d", u, keep)
-		}
-	}
-}
-
-func TestMountPoint(t *testing.T) {
-	const info = "1 0 8:1 / / rw - ext4 a rw\n2 1 8:2 / /mnt/my\\040disk rw - xfs b rw\nshort\n"
-	for path, want := range map[string]string{
-		"/mnt/my disk/data": "/mnt/my disk", "/mnt/my disk": "/mnt/my disk", "/mnt/my disk2": "/",
-	} {
-		if got, _ := mountPoint(info, path); got != want {
-			t.Errorf("%s is on %q, want %q", path, got, want)
 		}
 	}
 }

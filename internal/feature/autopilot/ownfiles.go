@@ -10,8 +10,10 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -83,9 +85,9 @@ func (f *ownFiles) stopForRepair(ctx context.Context, reason string) {
 	ctx, cancel := context.WithTimeout(ctx, f.cfg.ElectionTimeout)
 	defer cancel()
 	_ = f.member.HandOver(ctx) // otherwise the others elect a leader
-	cause := ErrNeedsRepair
+	cause := member.ErrNeedsRepair
 	if id, err := f.member.VerifyFiles(); err == nil && id.Disk != f.cfg.Disk {
-		cause = ErrOutdated // for example, a volume was mounted over the directory
+		cause = member.ErrOutdated // for example, a volume was mounted over the directory
 	}
 	f.member.Fail(fmt.Errorf("%w: %s", cause, reason))
 }
@@ -93,7 +95,7 @@ func (f *ownFiles) stopForRepair(ctx context.Context, reason string) {
 // record publishes the location of this member's files, and completes the record of the replacement
 // that added this member.
 func (f *ownFiles) record(ctx context.Context, level uint64) error {
-	location := Locate(f.cfg.DataDir, f.cfg.LogDir)
+	location := bootstrap.Locate(f.cfg.DataDir, f.cfg.LogDir)
 	if location.Member = f.cfg.ID; level < 2 { // release 0.2.0 would not store the sources
 		location.DataSource, location.LogSource = "", ""
 	}
@@ -105,7 +107,7 @@ func (f *ownFiles) record(ctx context.Context, level uint64) error {
 	change := command.Autopilot{Location: &location}
 	if !known && state.Last.New == f.cfg.ID {
 		reason := "there were no old files to keep"
-		name := KeptName(f.cfg.ID, f.store().MemberTable().Lineage)
+		name := bootstrap.KeptName(f.cfg.ID, f.store().MemberTable().Lineage)
 		all, err := datadir.ListKept(f.cfg.FS, f.cfg.DataDir, f.cfg.LogDir)
 		if i := slices.IndexFunc(all, func(k datadir.Kept) bool { return k.Name == name }); i >= 0 {
 			reason = "the old files are kept in " + strings.Join(all[i].Paths, " and ")

@@ -113,12 +113,6 @@ const (
 	AlarmsAndHistory       // also compacts the history near the quota
 )
 
-// Pacing holds the settings that limit how fast autopilot acts.
-type Pacing struct {
-	// ReplaceInterval is the minimum time between two replacements. 0 means DefaultReplaceInterval.
-	ReplaceInterval time.Duration
-}
-
 // Config configures a Pilot.
 type Config struct {
 	// Enabled is --autopilot. IfNew limits it to a cluster that this member bootstraps, or in which
@@ -128,7 +122,8 @@ type Config struct {
 	Scope func() Scope
 	// FixedQuota is set if the member does not follow the automatic quota.
 	FixedQuota bool
-	Pacing
+	// ReplaceInterval is the minimum time between two replacements. 0 means DefaultReplaceInterval.
+	ReplaceInterval time.Duration
 
 	// Cluster, ID, Name and Disk identify the member, and Since is its start time.
 	Cluster    uint64
@@ -164,9 +159,9 @@ type Pilot struct {
 	outgrown []string
 }
 
-// New returns a Pilot. It does not call the member, which need not be open yet.
-func New(cfg Config, member Member) *Pilot {
-	return &Pilot{cfg: cfg, member: member, blocked: make(map[string]string)}
+// New returns a Pilot. It does not call the member, whose engine need not be open yet.
+func New(cfg Config, m Member) *Pilot {
+	return &Pilot{cfg: cfg, member: m, blocked: make(map[string]string)}
 }
 
 // Start is the Pilot's supervisor.Component. The tasks are separate so that a slow peer does not
@@ -193,7 +188,7 @@ func (p *Pilot) Start(tasks *supervisor.Supervisor) {
 			}
 		})
 	}
-	repeat(PollInterval, (&repairPoller{Pilot: p}).step)
+	repeat(bootstrap.PollInterval, (&repairPoller{Pilot: p}).step)
 	repeat(checkInterval, (&ownFiles{Pilot: p}).step)
 	repeat(checkInterval, (&spaceManager{Pilot: p}).step)
 	repeat(checkInterval, (&journalLogger{Pilot: p}).step)

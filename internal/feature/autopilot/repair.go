@@ -14,14 +14,9 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/replica/group"
 )
-
-// ErrNeedsRepair is the stop reason of a member that autopilot stopped in order to replace it.
-var ErrNeedsRepair = errors.New("the member's data is unusable")
-
-// ErrOutdated is like ErrNeedsRepair, and wraps it, for a data directory that is not corrupt.
-var ErrOutdated = fmt.Errorf("%w", ErrNeedsRepair)
 
 // errDiverged is the reason why a member with readable but different data is not replaced.
 var errDiverged = errors.New("a CORRUPT alarm names this member, but the majority may be the one " +
@@ -99,18 +94,18 @@ func (p *repairPoller) step(ctx context.Context) {
 // waiting to be replaced, and cannot be.
 func (p *repairPoller) poll(ctx context.Context, table store.MemberTable, at []store.Member) error {
 	url := at[0].PeerURLs[p.round%len(at[0].PeerURLs)]
-	poll := Poll{
+	poll := bootstrap.Poll{
 		Cluster: p.cfg.Cluster, Lineage: table.Lineage, ConfigIndex: table.ConfigIndex,
 		Started: slices.ContainsFunc(at, membership.Started), History: p.cfg.Histories.Own(),
 	}
 	for _, m := range at {
 		poll.Members = append(poll.Members, m.ID)
 	}
-	var request Request
+	var request bootstrap.RepairRequest
 	// A machine that is switched off must not delay the next poll of the other addresses for long.
 	prompt, cancel := context.WithTimeout(ctx, max(p.cfg.ElectionTimeout, time.Second))
 	defer cancel()
-	if p.cfg.Client.Post(prompt, url, Path, poll, &request) != nil {
+	if p.cfg.Client.Post(prompt, url, bootstrap.PollPath, poll, &request) != nil {
 		return nil // the member is down
 	}
 	if p.cfg.Histories.Compare(at[0].ID, request.History); request.Unproven != "" {
@@ -130,14 +125,14 @@ func (p *repairPoller) poll(ctx context.Context, table store.MemberTable, at []s
 		err = fmt.Errorf("%s; %w", command.Shorten(request.Reason), err)
 	}
 	poll.Instance, poll.Grant = request.Instance, grant
-	_ = p.cfg.Client.Post(ctx, url, Path, poll, &request) // the next poll repeats a lost grant
+	_ = p.cfg.Client.Post(ctx, url, bootstrap.PollPath, poll, &request) // the next poll repeats a lost grant
 	return err
 }
 
 // decide adds the learner that replaces the members in at, unless it exists already.
 func (p *repairPoller) decide(
-	ctx context.Context, table store.MemberTable, at []store.Member, request Request,
-) (*Grant, error) {
+	ctx context.Context, table store.MemberTable, at []store.Member, request bootstrap.RepairRequest,
+) (*bootstrap.Grant, error) {
 	cluster := p.assess(ctx, table)
 	if now := p.store().MemberTable(); !slices.EqualFunc(now.Rows, table.Rows,
 		func(a, b store.Member) bool { return a.ID == b.ID && a.Disk == b.Disk }) {
@@ -151,7 +146,7 @@ func (p *repairPoller) decide(
 	if err != nil {
 		return nil, err
 	}
-	grant := &Grant{ID: id}
+	grant := &bootstrap.Grant{ID: id}
 	for _, m := range table.Rows {
 		grant.Members = append(grant.Members, bootstrap.Member{
 			ID: uint64(m.ID), Name: m.PublishedName(), PeerURLs: m.PeerURLs,
@@ -164,16 +159,16 @@ func (p *repairPoller) decide(
 // HandlePoll receives a poll that reached this running member. The poll reveals a data directory
 // that was restored from before an earlier replacement: the cluster has another ID at this address.
 // The peers may all have new IDs too, so no handshake would report that.
-func (p *Pilot) HandlePoll(poll Poll) Request {
+func (p *Pilot) HandlePoll(poll bootstrap.Poll) bootstrap.RepairRequest {
 	table, own := p.store().MemberTable(), p.cfg.Histories.Own()
 	if own != nil && poll.History != nil && own.Conflicts(*poll.History) {
-		return Request{History: own}
+		return bootstrap.RepairRequest{History: own}
 	}
 	if p.cfg.Enabled && !p.isReady() && poll.Started && poll.Cluster == p.cfg.Cluster &&
 		poll.Lineage == table.Lineage && table.ConfigIndex != 0 &&
 		poll.ConfigIndex > table.ConfigIndex && !slices.Contains(poll.Members, p.cfg.ID) {
 		p.member.Fail(fmt.Errorf("%w: %s is an old copy from member %s, which has since been "+
-			"replaced", ErrOutdated, p.cfg.DataDir, p.cfg.ID))
+			"replaced", member.ErrOutdated, p.cfg.DataDir, p.cfg.ID))
 	}
-	return Request{}
+	return bootstrap.RepairRequest{}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -73,7 +74,7 @@ func At(t store.MemberTable, m store.Member) []store.Member {
 // under which the process may join. If that member must be added first, it also returns the change
 // that adds it as newID (invariant R44).
 func (c Cluster) Plan(
-	at []store.Member, r Request, newID group.MemberID,
+	at []store.Member, r bootstrap.RepairRequest, newID group.MemberID,
 ) (group.MemberID, *membership.Change, error) {
 	old := at[0]
 	if i := slices.IndexFunc(at, func(m store.Member) bool { return m.IsLearner }); i >= 0 {
@@ -104,7 +105,7 @@ func (c Cluster) Plan(
 }
 
 // checkIdentity rejects a process that was started with wrong flags or without its disk.
-func (c Cluster) checkIdentity(old store.Member, r Request) error {
+func (c Cluster) checkIdentity(old store.Member, r bootstrap.RepairRequest) error {
 	mismatch := func(format string, args ...any) error {
 		return fmt.Errorf("%w: %s; or, if the change is intended, run \"kvorum member replace %s "+
 			"%s\"", ErrMismatch, fmt.Sprintf(format, args...), old.ID,
@@ -148,7 +149,7 @@ func (c Cluster) checkIdentity(old store.Member, r Request) error {
 // unmounted reports whether a directory that was on the mount point was has fallen back to another
 // file system. A new mount point further down is a new disk.
 // Mounts that were known and can no longer be read count as missing.
-func unmounted(was, now string) bool { return was != "" && !contains(was, now) }
+func unmounted(was, now string) bool { return was != "" && !bootstrap.IsWithin(was, now) }
 
 const volumeMoved = "%q is now the directory %q of its file system, instead of %q: mount the " +
 	"disk behind the volume, and restart the container"
@@ -222,7 +223,7 @@ func (c Cluster) streak(name string) int {
 	return 0
 }
 
-func (c Cluster) checkSpace(r Request) error {
+func (c Cluster) checkSpace(r bootstrap.RepairRequest) error {
 	if r.Kept >= MaxKept {
 		return fmt.Errorf("%w: %s already keeps the files of %d replacements: check the disk, "+
 			"then delete those that you do not need", ErrNoSpace, r.Location.DataDir, r.Kept)
@@ -238,7 +239,7 @@ func (c Cluster) checkSpace(r Request) error {
 
 // change returns the membership change that adds newID in the place of old. A voter stays in the
 // configuration until its replacement has caught up, so the quorum never shrinks.
-func (c Cluster) change(old store.Member, r Request, newID group.MemberID) *membership.Change {
+func (c Cluster) change(old store.Member, r bootstrap.RepairRequest, newID group.MemberID) *membership.Change {
 	added := store.Member{
 		ID: newID, Name: r.Name, PeerURLs: old.PeerURLs, AutoPromote: true, Replaces: old.ID,
 	}

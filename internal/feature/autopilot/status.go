@@ -8,42 +8,24 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// View is the status of autopilot.
-type View struct {
-	// Enabled is set if the responding member runs with --autopilot. Autopilot is Active once the
-	// cluster has reached feature level 1.
-	Enabled bool `json:"enabled"`
-	Active  bool `json:"active"`
-	// QuotaBytes is the automatic quota, or 0 if there is none.
-	QuotaBytes int64 `json:"quota_bytes"`
-	// Actions lists the latest actions of all members, oldest first.
-	Actions []store.JournalEntry `json:"actions"`
-	Blocked []BlockedRepair      `json:"blocked"`
-}
-
-// BlockedRepair is a member that needs to be replaced, and the reason why autopilot is waiting.
-type BlockedRepair struct {
-	Name   string `json:"name"`
-	Reason string `json:"reason"`
-}
-
 // View returns nil if autopilot is off and has never acted.
-func (p *Pilot) View() *View {
+func (p *Pilot) View() *monitor.AutopilotView {
 	state := p.store().Autopilot()
 	if !p.enabled() && len(state.Journal) == 0 {
 		return nil
 	}
-	v := &View{
+	v := &monitor.AutopilotView{
 		Enabled: p.enabled(), Active: p.Active(), QuotaBytes: state.QuotaBytes,
-		Actions: append([]store.JournalEntry{}, state.Journal...), Blocked: []BlockedRepair{},
+		Actions: append([]store.JournalEntry{}, state.Journal...), Blocked: []monitor.BlockedRepair{},
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(p.blocked)) {
-		v.Blocked = append(v.Blocked, BlockedRepair{name, p.blocked[name]})
+		v.Blocked = append(v.Blocked, monitor.BlockedRepair{Name: name, Reason: p.blocked[name]})
 	}
 	return v
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
 	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/internal/util/disk"
@@ -77,18 +78,6 @@ type Config struct {
 	Scratch     store.Options
 	// ShortOfMemory ends a restore test that would exceed the budget.
 	ShortOfMemory func() bool
-}
-
-// Status is the status of a cluster's archive.
-type Status struct{ archive.Status }
-
-// Latest returns the latest restorable point. It is the zero Mark if there is no base snapshot,
-// because log segments alone cannot be restored.
-func (s Status) Latest() archive.Mark {
-	if s.Base.Index == 0 {
-		return archive.Mark{}
-	}
-	return s.Archived
 }
 
 // Archiver runs continuous backup on one member. A nil Archiver has no tasks and no status.
@@ -186,11 +175,11 @@ func (a *Archiver) CatchUp(ctx context.Context, index group.Index) bool {
 }
 
 // Status returns the status of the archive as known to this member.
-func (a *Archiver) Status() *Status {
+func (a *Archiver) Status() *monitor.BackupStatus {
 	if a == nil || a.cfg.Rehearsal() {
 		return nil
 	}
-	s := &Status{Status: a.Recorder.Status()}
+	s := &monitor.BackupStatus{Status: a.Recorder.Status()}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch {

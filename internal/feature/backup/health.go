@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/replica/core"
 )
 
@@ -27,7 +28,7 @@ func (a *Archiver) Observe() []health.Observation {
 
 // observeGap reports whether the leader has discarded entries that the archive lacks. A follower
 // learns of the archive's progress too late to judge that.
-func (a *Archiver) observeGap(s *Status) []health.Observation {
+func (a *Archiver) observeGap(s *monitor.BackupStatus) []health.Observation {
 	latest := s.Latest()
 	if latest.Index == 0 || a.cfg.Following() || a.cfg.Group.Leadership().Role != core.Leader {
 		return nil
@@ -41,7 +42,7 @@ func (a *Archiver) observeGap(s *Status) []health.Observation {
 	return []health.Observation{{Code: health.BackupGap, Detail: detail}}
 }
 
-func (a *Archiver) observeTests(s *Status) []health.Observation {
+func (a *Archiver) observeTests(s *monitor.BackupStatus) []health.Observation {
 	if !s.Recording {
 		return nil
 	}

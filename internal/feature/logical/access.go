@@ -95,7 +95,7 @@ func (m *env) forbidsOpen(ctx context.Context) bool {
 		func(s *machineStatus) bool { return s.ForbidsOpen })
 }
 
-// checkOpen implements member.Logical.CheckOpen.
+// checkOpen implements access.Accounts.CheckDisable, apart from the authorization.
 func (r *runner) checkOpen(ctx context.Context) error {
 	if len(r.entry.Load().ClientNames) == 0 && r.forbidsOpen(ctx) {
 		return rejected("authentication cannot be disabled, because " + forbidden)

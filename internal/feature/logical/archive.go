@@ -27,12 +27,12 @@ func (in *instance) archiveProgress() archiveProgress {
 
 // archiveApplied is backup.Archiver.CatchUp for the applied entries.
 func (in *instance) archiveApplied(ctx context.Context) bool {
-	return in.server.Archiver.CatchUp(ctx, in.server.State().Position().Index)
+	return in.node.Backup().CatchUp(ctx, in.server.State().Position().Index)
 }
 
 // archivedIndex returns the last entry that the member knows to be restorable, or 0.
 func (in *instance) archivedIndex() group.Index {
-	if s := in.server.Archiver.Status(); s != nil {
+	if s := in.node.Backup().Status(); s != nil {
 		return s.Latest().Index
 	}
 	return 0

@@ -47,7 +47,7 @@ func assemble(cfg Config) *Machine {
 		historyReport:     reporter(members.serveHistory),
 		maintenanceReport: reporter(members.serveMaintenance),
 	}
-	m.Hosted = members
+	m.hosted = members
 	m.Removals = &RemovalGuard{m.catalog.view, m.catalog.observe, m.roster.atSettingsLevel}
 	m.Monitor = &Monitor{env: m.env, catalog: m.catalog, archiveOf: m.resources.archiveOf}
 	return m

@@ -204,7 +204,7 @@ func (c *creation) place(ctx context.Context, v *view) (*Entry, error) {
 	p := c.plannerFor(v, machines, &e)
 	p.allowsDown = c.req.Restore != nil && c.root.Local.FeatureLevel() >= machinesLevel
 	replicas, root := DefaultReplicas, c.root
-	if n := len(root.Local.Members()); n == 1 || n == 2 && root.Witness.Exists() {
+	if n := len(root.Local.Members()); n == 1 || n == 2 && root.Cluster.Witness.Exists() {
 		replicas = n
 	}
 	e.Machines, e.Placed = c.req.Machines, len(c.req.Machines) == 0

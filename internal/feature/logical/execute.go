@@ -175,7 +175,7 @@ func (r *runner) followWitness(in *instance, connected bool) error {
 	if root == nil || root.Local.ServedFor() == 0 || in.FeatureLevel() < settingsLevel {
 		return nil
 	}
-	switch pending, err := in.server.Witness.Follow(r.ctx, connected); {
+	switch pending, err := in.server.Cluster.Witness.Follow(r.ctx, connected); {
 	case err != nil: // the member's findings report it, and the cluster works without a witness
 		return waiting{err}
 	case pending && in.ServedFor() < witnessTimeout:
@@ -184,12 +184,12 @@ func (r *runner) followWitness(in *instance, connected bool) error {
 	return nil
 }
 
-// witnessModel implements member.Logical.WitnessModel.
+// witnessModel implements Wiring.WitnessModel.
 func (r *runner) witnessModel() (*witnessctl.Controller, int) {
 	if !r.roster.atSettingsLevel() {
 		return nil, 0
 	}
-	return r.roster.root().Witness.Controller, len(r.entry.Load().Machines)
+	return r.roster.root().Cluster.Witness, len(r.entry.Load().Machines)
 }
 
 // transfer hands leadership to a voter, once that could continue the backup without a gap.

@@ -68,7 +68,7 @@ func (r *runner) outlastFullDisk(fatal context.Context, cfg *member.Config) cont
 		}
 	}
 	cfg.Store.Fatal = await
-	cfg.Logical.StoreFS = func(fs vfs.FS) vfs.FS {
+	cfg.StoreFS = func(fs vfs.FS) vfs.FS {
 		return disk.AwaitingSpace(fs, func(err error) bool {
 			await(err)
 			return true

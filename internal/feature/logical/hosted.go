@@ -5,7 +5,6 @@ import (
 	"sync"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -18,16 +17,7 @@ type hosted struct {
 	gate    *gate
 }
 
-// Member implements member.Hosted.
-func (h *hosted) Member(cluster uint64) (member.Handle, func(bool) error) {
-	in, e := h.gate.serving(cluster), h.catalog.view().entries[cluster]
-	if in == nil {
-		return member.Handle{}, nil
-	}
-	return in.server.Handle(), func(admin bool) error { return in.directAccess(e).check(admin) }
-}
-
-// Positions implements member.Hosted. A leader stays in its role for a while after it has lost its
+// Positions implements Machine.Positions. A leader stays in its role for a while after it has lost its
 // quorum, so each has to confirm a read.
 func (h *hosted) Positions() map[uint64]bootstrap.ClusterPosition {
 	all := make(map[uint64]bootstrap.ClusterPosition)

@@ -146,7 +146,7 @@ func (j *janitor) observeCauses(v *view) moveCauses {
 			c.drained = append(c.drained, row.Name)
 		}
 	}
-	if root.Local.FeatureLevel() < settingsLevel || !root.Autopilot.Active() ||
+	if root.Local.FeatureLevel() < settingsLevel || !root.Space.Active() ||
 		j.roster.isLeaving(j.roster.name) {
 		return c
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/internal/feature/backup"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
@@ -45,7 +46,7 @@ type Config struct {
 	// to divert, as portmux.Config.Divert does.
 	Listen func(port int, divert Divert) (io.Closer, error)
 	// Open starts a member with its client APIs.
-	Open func(context.Context, member.Config) (Member, error)
+	Open func(context.Context, member.Config, Wiring) (Member, error)
 }
 
 // Divert is the type of portmux.Config.Divert.
@@ -54,6 +55,8 @@ type Divert = func(net.Conn) func(net.Conn)
 // Member is a running member of a logical cluster. Its methods are safe for concurrent use.
 type Member interface {
 	Server() *member.Server
+	// Backup returns nil if the machine has no archive.
+	Backup() *backup.Archiver
 	// Serve takes a client connection whose TLS handshake is complete.
 	Serve(net.Conn)
 	// StopClients lets requests in flight complete, and makes all clients reconnect.
@@ -69,10 +72,10 @@ type Member interface {
 // Machine runs one process's part of all logical clusters. It connects, starts and stops the parts
 // that the package documentation lists. Its methods are safe for concurrent use.
 type Machine struct {
-	// Monitor, Removals and Hosted are the parts that the root's member uses.
+	// Monitor and Removals are the parts that the root's member uses.
 	Monitor  *Monitor
 	Removals *RemovalGuard
-	Hosted   member.Hosted
+	hosted   *hosted
 
 	env
 	wake      chan struct{} // of runCatalog
@@ -123,13 +126,14 @@ func (m *Machine) Start(peers []net.Listener) {
 }
 
 // Attach connects the machine to the root's member, once that is open.
-func (m *Machine) Attach(root *member.Server) {
+func (m *Machine) Attach(root *member.Server, archiver *backup.Archiver) {
 	if err := m.files.clearTemp(); err != nil {
 		m.log.Warn("failed to delete temporary files of logical clusters", "error", err)
 	}
 	for kind, serve := range m.reports {
 		root.Reports.ServeReport(kind, serve)
 	}
+	m.roster.backup = archiver
 	m.roster.member.Store(root)
 	m.tasks.spawn(m.runCatalog)
 	m.tasks.spawn(func() {

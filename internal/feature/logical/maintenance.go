@@ -31,8 +31,8 @@ const (
 	gatherMetrics  = "metrics"
 )
 
-// maintenance is the query of a maintenanceReport.
-type maintenance struct {
+// maintenanceTask is the query of a maintenanceReport.
+type maintenanceTask struct {
 	Cluster  uint64
 	Task     string
 	Revision int64 `json:",omitempty"`
@@ -54,7 +54,7 @@ type maintenanceResult struct {
 func (s *service) Alarms(
 	ctx context.Context, req *clusterspb.ClusterAlarmsRequest,
 ) (*clusterspb.ClusterAlarmsResponse, error) {
-	task := maintenance{Task: listAlarms}
+	task := maintenanceTask{Task: listAlarms}
 	if req.Disarm {
 		task.Task = clearAlarms
 	}
@@ -66,7 +66,7 @@ func (s *service) Alarms(
 func (s *service) Compact(
 	ctx context.Context, req *clusterspb.ClusterCompactRequest,
 ) (*clusterspb.ClusterCompactResponse, error) {
-	task := maintenance{Task: compactHistory, Revision: req.Revision}
+	task := maintenanceTask{Task: compactHistory, Revision: req.Revision}
 	result, err := s.operate(ctx, req.Name, "", task, "ClusterCompact", "revision", req.Revision)
 	return &clusterspb.ClusterCompactResponse{Revision: result.Revision}, err
 }
@@ -75,14 +75,14 @@ func (s *service) Compact(
 func (s *service) Metrics(
 	ctx context.Context, req *clusterspb.ClusterMetricsRequest,
 ) (*clusterspb.ClusterMetricsResponse, error) {
-	task := maintenance{Task: gatherMetrics}
+	task := maintenanceTask{Task: gatherMetrics}
 	result, err := s.operate(ctx, req.Name, req.Machine, task, "ClusterMetrics")
 	return &clusterspb.ClusterMetricsResponse{Machine: result.Machine, Text: result.Metrics}, err
 }
 
 // operate performs a client's maintenance. operation and arguments are for the audit log.
 func (s *service) operate(
-	ctx context.Context, name, machine string, task maintenance, operation string, arguments ...any,
+	ctx context.Context, name, machine string, task maintenanceTask, operation string, arguments ...any,
 ) (result maintenanceResult, err error) {
 	end, err := s.begin(ctx, operation, append([]any{"name", name}, arguments...)...)
 	if err != nil {
@@ -99,7 +99,7 @@ func (s *service) operate(
 
 // maintain performs a maintenance on the named machine, or else preferably on the leader's.
 func (s *service) maintain(
-	ctx context.Context, e *Entry, machine string, task maintenance,
+	ctx context.Context, e *Entry, machine string, task maintenanceTask,
 ) (result maintenanceResult, err error) {
 	hosts := slices.DeleteFunc(s.roster.survey(ctx, statusQuery{Cluster: e.ID}, nil),
 		func(m *machineStatus) bool {
@@ -122,14 +122,14 @@ func (s *service) maintain(
 }
 
 // serveMaintenance is the Reporter of maintenanceReport.
-func (h *hosted) serveMaintenance(task maintenance) any {
+func (h *hosted) serveMaintenance(task maintenanceTask) any {
 	result := maintenanceResult{Machine: h.name}
 	outcome := status.Convert(etcd.Status(h.perform(task, &result)))
 	result.Code, result.Message = outcome.Code(), outcome.Message()
 	return result
 }
 
-func (h *hosted) perform(task maintenance, result *maintenanceResult) (err error) {
+func (h *hosted) perform(task maintenanceTask, result *maintenanceResult) (err error) {
 	in, e := h.runners.instance(task.Cluster), h.catalog.view().entries[task.Cluster]
 	if in == nil {
 		return rejected("the member on machine %s has stopped: retry", h.name)

@@ -238,7 +238,7 @@ func (r *runner) status() clusterStatus {
 		s.Member = in.describe(e.Entry, table)
 		s.Anonymous = (s.Member.Ready || s.Member.Role == roleLeader) &&
 			!in.AuthEnabled()
-		s.HasRootPassword, s.Witnessed = in.hasRootPassword.Load(), in.server.Witness.Healthy()
+		s.HasRootPassword, s.Witnessed = in.hasRootPassword.Load(), in.server.Cluster.Witness.Healthy()
 		leads := s.Member.Role == roleLeader
 		if e.Phase == creating || e.Active() && leads || e.isCopying() && !table.Config.IsJoint() {
 			s.Voters = votersOf(table)

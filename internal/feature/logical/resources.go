@@ -9,10 +9,10 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/kvorum/kvorum/internal/feature/autopilot"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/audit"
+	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/member/space"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
 	"github.com/kvorum/kvorum/internal/util/netutil"
@@ -58,14 +58,16 @@ func newResources(root *member.Config, machines *roster) *resources {
 func (r *resources) memberConfig(e *Entry, dir string) member.Config {
 	root, dialer := r.root, r.root.PeerDialer
 	cfg := member.Config{
-		Logical: &member.Logical{
-			ID: e.ID, Name: e.Name, Port: r.port,
+		Policy: member.Policy{
+			Policy:      local.Policy{SharesMachine: true, HidesMachine: true, HasRandomID: true},
+			AdmissionID: e.ID, AuditPrefix: e.Name + "/", IsRehearsal: r.roster.rehearsal,
+			Port: r.port,
 			Dial: func(ctx context.Context, address string) (net.Conn, error) {
 				return dialMarked(ctx, dialer, address)
 			},
-			Rehearsal: r.roster.rehearsal, WitnessPath: root.Witness,
-			SurveyLinks: r.roster.surveyLinks,
 		},
+		// A tenant has no flags with which to end the rules that an imported snapshot carries.
+		Compatibility: member.Compatibility{RaiseClusterVersion: true},
 		Hooks: member.Hooks{
 			PeerTLS: root.PeerTLS, PeerURLsOf: root.PeerURLsOf, ProcessMemory: root.ProcessMemory,
 			TrackPeerTLS: root.TrackPeerTLS,
@@ -103,17 +105,6 @@ func limitLog(l *replica.Limits, quotaBytes int64) {
 		l.LogKeepBytes = min(cmp.Or(l.LogKeepBytes, replica.DefaultLogKeepBytes), keep)
 		l.LogFlushBytes = min(cmp.Or(l.LogFlushBytes, replica.DefaultLogFlushBytes), 4*keep)
 	}
-}
-
-// autopilot implements member.Logical.Autopilot.
-func (r *runner) autopilot() autopilot.Scope {
-	switch root := r.roster.root(); {
-	case r.entry.Load().Autopilot:
-		return autopilot.AlarmsAndHistory
-	case root != nil && root.Autopilot.Active():
-		return autopilot.Alarms
-	}
-	return autopilot.Off
 }
 
 // spaceOf returns a cluster's quota and retention. Those that it omits are the machine's.

@@ -16,12 +16,12 @@ import (
 // withheld lists the fields of the root's member.Config that memberConfig leaves zero.
 var withheld = strings.Fields(`
 	StrictReconfig ForceReconfig MaxLearners RemoveDeadAfter RemoveDeadFloor
-	EtcdVersion StrictAuth RaiseClusterVersion AuthToken LogDir AsEtcd
+	EtcdVersion StrictAuth StoreFS FollowsEtcd AuthToken LogDir AsEtcd
 	ExpectsPeers NamesUnknown InitialIDs ClusterID InitialClusterToken Join ForceNewCluster
 	Autopilot AutopilotIfNew LeaderPriority Witness Version Machine Safeguards
-	PeerListeners PeerDialer MemoryForMigration Fairness
+	PeerListeners PeerDialer Fairness
 	DecideCorrupt CreateDatabase HasQuorum Gone CheckRemoval CheckReplacement Next MemoryBudget
-	Hosted Observer Unrepairable RevocationLists`)
+	Observer Unrepairable RevocationLists`)
 
 // fill makes v nonzero, unless it is an interface.
 func fill(v reflect.Value) {

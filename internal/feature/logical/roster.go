@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/kvorum/kvorum/internal/feature/backup"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member"
@@ -22,6 +23,7 @@ import (
 type roster struct {
 	name   string // of this machine
 	member atomic.Pointer[member.Server]
+	backup *backup.Archiver // the root's; set before member
 	// scaledDown is the argument of Machine.Leave, or nil.
 	scaledDown atomic.Pointer[func(machine string) bool]
 }
@@ -54,15 +56,15 @@ func (r *roster) requireSettingsLevel(setting string) error {
 	return nil
 }
 
-func (r *roster) hasWitness() bool { return r.root().Witness.Exists() }
+func (r *roster) hasWitness() bool { return r.root().Cluster.Witness.Exists() }
 
-// rehearsal implements member.Logical.Rehearsal.
+// rehearsal implements member.Policy.IsRehearsal.
 func (r *roster) rehearsal() bool {
 	root := r.root()
 	return root != nil && root.Rehearsal()
 }
 
-// surveyLinks implements member.Logical.SurveyLinks.
+// surveyLinks implements monitor.Network.SharedSurvey.
 func (r *roster) surveyLinks(ctx context.Context) monitor.LossyLinks {
 	root := r.root()
 	if root == nil {
@@ -85,7 +87,7 @@ func (r *roster) retention(ctx context.Context) (archive.Retention, error) {
 	if root == nil {
 		return archive.Retention{}, errors.New("the root's member is not running")
 	}
-	return root.Archiver.Retention(ctx)
+	return r.backup.Retention(ctx)
 }
 
 // isLeaving reports whether Leave has been called, and covers the named machine.

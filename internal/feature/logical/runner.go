@@ -12,7 +12,6 @@ import (
 	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/local"
-	"github.com/kvorum/kvorum/internal/member/space"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
@@ -86,7 +85,7 @@ type instance struct {
 	fatal context.Context
 	// stalled is canceled, with the cause, if the database fails or finds the disk full.
 	stalled context.Context
-	// releaseLeases ends member.Logical.HoldLeases, and releaseSlot a learner's share of maxJoins.
+	// releaseLeases ends leases.Service.Hold, and releaseSlot a learner's share of maxJoins.
 	releaseLeases, releaseSlot func()
 
 	admissions admissions
@@ -241,18 +240,15 @@ func (r *runner) open(cfg member.Config) error {
 	}
 	r.failure, r.superseded, r.logRenamed = lifecycle.Failure{}, "", false
 	r.scrubber.corrupt.Store(false) // the member scrubs its own files
-	cfg.Logical.Space = func() space.Limits { return r.resources.spaceOf(r.entry.Load().Entry) }
-	cfg.Logical.SpaceChanged, cfg.Logical.MaxLevel = r.changed, r.roster.maxLevel
-	cfg.Logical.WitnessModel = r.witnessModel
 	cfg.Store.FileCache = r.resources.tables.get()
-	cfg.Logical.Autopilot, cfg.Logical.CheckOpen = r.autopilot, r.checkOpen
 	in := &instance{dir: cfg.DataDir, fatal: confineFailure(&cfg), releaseSlot: func() {}}
 	in.stalled = r.outlastFullDisk(in.fatal, &cfg)
 	hold := make(chan struct{})
-	cfg.Logical.HoldLeases, in.releaseLeases = hold, sync.OnceFunc(func() { close(hold) })
+	in.releaseLeases = sync.OnceFunc(func() { close(hold) })
+	wiring := r.wiring(hold)
 	in.admissions.last = make(map[string]addedLearner)
 	var err error
-	if !unlessFatal(in.fatal, func() { in.node, err = r.cfg.Open(r.ctx, cfg) }) {
+	if !unlessFatal(in.fatal, func() { in.node, err = r.cfg.Open(r.ctx, cfg, wiring) }) {
 		r.fail(context.Cause(in.fatal), false)
 		return r.failure.Err
 	}

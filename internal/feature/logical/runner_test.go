@@ -22,8 +22,8 @@ func TestFeatureLevelWaitsForTheRoot(t *testing.T) {
 	var level uint64
 	m := assemble(Config{
 		Root: root,
-		Open: func(_ context.Context, cfg member.Config) (Member, error) {
-			s, err := member.Open(cfg)
+		Open: func(_ context.Context, cfg member.Config, w Wiring) (Member, error) {
+			s, err := member.Open(cfg, w.Policies)
 			if err != nil {
 				return nil, err
 			}
@@ -68,7 +68,7 @@ func TestFullDiskLeavesADeletedClusterReadyForAnUndelete(t *testing.T) {
 			e := (&observation{now: time.Now()}).deletion(&Entry{Phase: active}, keep)
 			r.entry.Store(&stored{Entry: e})
 			r.progress.Store(new(progress))
-			cfg, resumed := member.Config{Logical: new(member.Logical)}, make(chan bool, 1)
+			cfg, resumed := member.Config{}, make(chan bool, 1)
 			cfg.Store.Fatal = func(error) {
 				resumed <- false
 				runtime.Goexit()

@@ -36,7 +36,7 @@ func (s *service) Update(
 	machines, _ := s.roster.await(ctx, e, spreadTimeout, hasSpread)
 	var warnings []string
 	if req.QuotaBytes != nil { // an API server never clears an alarm
-		if _, err := s.maintain(ctx, e, "", maintenance{Task: clearNoSpace}); err != nil {
+		if _, err := s.maintain(ctx, e, "", maintenanceTask{Task: clearNoSpace}); err != nil {
 			warnings = append(warnings, fmt.Sprintf("failed to check for a NOSPACE alarm (%s): "+
 				"if there is one, run \"kvorum alarm disarm --cluster %s\"", message(err), e.Name))
 		}
@@ -46,7 +46,7 @@ func (s *service) Update(
 	if req.ClientNames != nil && isOpen(e, machines) {
 		warnings = append(warnings, openWarning(e))
 	}
-	if req.Replicas == 2 && !s.root.Witness.Exists() {
+	if req.Replicas == 2 && !s.root.Cluster.Witness.Exists() {
 		warnings = append(warnings, pairWarning)
 	}
 	c := s.monitor.describe(e, machines)

@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
+	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -171,5 +172,5 @@ func Membership(s *store.Store) *etcddir.Membership {
 		members = append(members,
 			etcdsnap.Member{ID: uint64(m.ID), PeerURLs: m.PeerURLs, IsLearner: m.IsManualLearner()})
 	}
-	return etcddir.NewMembership(members, numbers(table.RemovedIDs()))
+	return etcddir.NewMembership(members, restore.MemberNumbers(table.RemovedIDs()))
 }

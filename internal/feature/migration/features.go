@@ -15,20 +15,6 @@ import (
 // created. An in-place migration ignores them: etcd did not enforce the quotas, and the level must
 // start at 0 like that of any other migrated cluster.
 
-// featuresOf returns the state of an export that etcd has no place for.
-func featuresOf(view *store.Export) etcdsnap.Features {
-	f := etcdsnap.Features{
-		Level: view.FeatureLevel(), Catalog: view.Catalog().Records,
-		Autopilot: view.Autopilot().HasRun(), Revocations: view.Revocations(),
-	}
-	for _, q := range view.Quotas() {
-		f.Quotas = append(f.Quotas, etcdsnap.Quota{
-			ID: q.ID, Prefix: []byte(q.Prefix), MaxKeys: q.MaxKeys, MaxBytes: q.MaxBytes,
-		})
-	}
-	return f
-}
-
 // importQuotas adds quotas to the database that an import has just created.
 func importQuotas(s *store.Store, from []etcdsnap.Quota) error {
 	if len(from) == 0 {

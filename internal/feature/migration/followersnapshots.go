@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
+	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -211,7 +212,7 @@ func (m *Follower) withState(use func(etcdsnap.State) error) error {
 	if err != nil {
 		return err
 	}
-	state := Snapshot(m.ctx, view, "", "")
+	state := restore.SnapshotState(m.ctx, view, "", "")
 	if state.DowngradeTarget = downgrade.Target; decided {
 		state.ClusterVersion = version.String()
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/migration/etcdpeer"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/raft/engine"
+	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -134,7 +135,7 @@ func (m *Migrator) hashAsEtcd(ctx context.Context, rev int64) (_ *pb.HashKVRespo
 	}
 	defer func() { err = errors.Join(err, view.Close()) }()
 	newest, err := view.Revision()
-	state := Snapshot(ctx, view, "", "")
+	state := restore.SnapshotState(ctx, view, "", "")
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("failed to read the current revision: %w", err)

@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/lessor"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
 	"github.com/kvorum/kvorum/internal/raft/leadertask"
@@ -55,18 +56,9 @@ type Store interface {
 	Leases() []lease.Lease
 }
 
-// Compatibility holds the settings that concern the older etcd that the cluster imitates.
-type Compatibility struct {
-	// EtcdVersion is the release of the etcd that last ran on the data directory, or that a new
-	// cluster imitates, such as "3.5.21". It is empty if there is none, or if it is unknown.
-	EtcdVersion string
-	// StrictAuth and RaiseClusterVersion end the compatibility with an older etcd; see release.go.
-	StrictAuth, RaiseClusterVersion bool
-}
-
 // Config configures a Migrator. The first fields are those of member.Config.
 type Config struct {
-	Compatibility
+	member.Compatibility
 	FS                               vfs.FS
 	DataDir                          string
 	HoldUpgrade, InitialCorruptCheck bool
@@ -74,6 +66,8 @@ type Config struct {
 	Logger                           *slog.Logger
 	// PollInterval is the time between two checks whether the migration is complete.
 	PollInterval time.Duration
+	// CompareKeys requests a one-time comparison of the members' keys. The checker clears it.
+	CompareKeys *atomic.Bool
 	// Hashed receives the duration of each HashKV.
 	Hashed func(time.Duration)
 
@@ -95,9 +89,6 @@ type Config struct {
 // Migrator holds the state of one member's migration from etcd. After Start, its methods are safe
 // for concurrent use.
 type Migrator struct {
-	// CompareKeys requests a one-time comparison of the members' keys. The checker clears it.
-	CompareKeys atomic.Bool
-
 	cfg    Config
 	member Member
 	// etcd is nil unless the member started as a follower of an etcd leader.
@@ -110,11 +101,11 @@ type Migrator struct {
 	migrating bool
 }
 
-// New returns the Migrator of a member that may not be open yet.
-func New(cfg Config, member Member) *Migrator {
+// New returns the Migrator of a member whose engine may not be open yet.
+func New(cfg Config, local Member) *Migrator {
 	migrated := cfg.From != datadir.Etcd{}
 	return &Migrator{
-		cfg: cfg, member: member, migrated: migrated, migrating: migrated && !cfg.From.Settled,
+		cfg: cfg, member: local, migrated: migrated, migrating: migrated && !cfg.From.Settled,
 	}
 }
 
@@ -200,7 +191,7 @@ func (m *Migrator) recordMigrated() bool {
 	}
 	// Request a comparison of the members' keys, because nothing else verifies that the etcd
 	// members had the same data.
-	m.CompareKeys.Store(true)
+	m.cfg.CompareKeys.Store(true)
 	err := m.cfg.Dir.Exclusively(m.cfg.PairLog)
 	if err == nil {
 		err = m.cfg.Dir.Update(func(id *datadir.Identity) { id.Etcd.Settled = true })

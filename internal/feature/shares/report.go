@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -24,23 +25,6 @@ const (
 	forecastTime    = time.Hour
 )
 
-// Resource describes the space of one Kubernetes resource.
-type Resource struct {
-	// Name is the name that kubectl uses, and Prefix that of the resource's keys.
-	Name    string `json:"name"`
-	Prefix  string `json:"prefix"`
-	Objects int64  `json:"objects"`
-	// Bytes includes HistoryBytes, which is an estimate.
-	Bytes        int64 `json:"bytes"`
-	HistoryBytes int64 `json:"history_bytes"`
-	// GrowthBytesPerSecond is the recent growth of the current objects. It may be negative.
-	GrowthBytesPerSecond float64 `json:"growth_bytes_per_second"`
-	// Rejected counts the writes that this member has rejected. Rejecting is set if the last of
-	// them still does not fit.
-	Rejected  uint64 `json:"rejected"`
-	Rejecting bool   `json:"rejecting"`
-}
-
 // survey is a copy of the ledger, with the state of the store.
 type survey struct {
 	ledger
@@ -53,7 +37,7 @@ type survey struct {
 }
 
 type surveyEntry struct {
-	Resource
+	monitor.Resource
 	account    *account
 	etcdPrefix string
 }
@@ -79,7 +63,7 @@ func (g *Guard) survey() *survey {
 		if !ok {
 			continue
 		}
-		s.entries = append(s.entries, surveyEntry{Resource{
+		s.entries = append(s.entries, surveyEntry{monitor.Resource{
 			Name: strings.ToValidUTF8(r.name(), "?"), Prefix: keyPrefix, Objects: max(a.Objects, 0),
 			Bytes: max(a.Held[spacePool], 0) + a.historyBytes, HistoryBytes: a.historyBytes,
 			GrowthBytesPerSecond: float64(a.previous.liveBytes+a.current.liveBytes) / elapsed,
@@ -106,7 +90,7 @@ func (g *Guard) wouldFit(s *survey, a *account, historyBytes int64) bool {
 }
 
 // Resources returns the resources, the largest first. g may be nil.
-func (g *Guard) Resources() (all []Resource) {
+func (g *Guard) Resources() (all []monitor.Resource) {
 	if g == nil {
 		return nil
 	}

@@ -104,7 +104,7 @@ func (s *Store) applyBatch(g *generation, call *applyCall) error {
 	} else {
 		keys = g.state.Begin(batch)
 	}
-	a := newApplier(g, keys, batch, s.opts.Leases)
+	a := newApplier(g, keys, batch, s.leaseObserver)
 	a.commandSource = call.commandSource
 	a.responseBudget = call.responseBudget
 	a.quotas.trackUsage(keys)

@@ -59,8 +59,8 @@ func (s *Store) replace(staged stagedDatabase, catchUp func(group.StateMachine) 
 	if s.observer != nil {
 		s.observer.Installed(next.state.Revision())
 	}
-	if s.opts.Members != nil {
-		s.opts.Members(next.tables().members.load())
+	if s.memberObserver != nil {
+		s.memberObserver(next.tables().members.load())
 	}
 	s.opts.CatalogChanged()
 	if s.tolerates(next.damage.load().Err) {
@@ -145,8 +145,6 @@ func (s *Store) catchUpUnobserved(
 // have seen those entries already. The result must not be closed.
 func (s *Store) unobserved(g *generation, pos group.Position) *Store {
 	opts := s.opts
-	opts.Leases = nil
-	opts.Members = nil
 	opts.CatalogChanged = func() {}
 	opts.Now = nil // the entries are not counted or logged as slow again
 	hidden := newStore(opts)

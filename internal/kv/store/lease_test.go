@@ -103,8 +103,8 @@ func TestLeaseKeysAreDeletedInOneRevision(t *testing.T) {
 func TestLeaseObserverSeesEveryLease(t *testing.T) {
 	var obs observed
 	opts := testOptions(vfs.NewMem())
-	opts.Leases = &obs
 	s := mustCreate(t, opts)
+	s.ObserveLeases(&obs)
 	defer mustClose(t, s)
 	applyEntry(t, s, group.Entry{Commands: commands(t, grant(1, 60), grant(1, 60), grant(-2, 70))})
 	applyEntry(t, s, group.Entry{

@@ -37,10 +37,10 @@ func TestReadsDoNotWaitForALongApply(t *testing.T) {
 		t.Run(fmt.Sprint(many), func(t *testing.T) {
 			const keys = 10
 			requested := false
-			var s *Store
 			opts := testOptions(vfs.NewMem())
 			opts.LongKeys = keys - 1
-			opts.Leases = during(func() {
+			s := mustCreate(t, opts)
+			s.ObserveLeases(during(func() {
 				requested = true
 				resp, err := s.Range(context.Background(),
 					&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})
@@ -49,8 +49,7 @@ func TestReadsDoNotWaitForALongApply(t *testing.T) {
 					t.Errorf("read during Apply: %v, %v, %d keys at %d", resp, err, s.Keys(),
 						s.Revision())
 				}
-			})
-			s = mustCreate(t, opts)
+			}))
 			defer mustClose(t, s)
 			mustApply(t, s, grant(7, 60), grant(8, 60))
 			for i := range keys {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 )
 
@@ -31,3 +32,14 @@ type SizeObserver interface {
 
 // Observe registers the observer. Call it once, before the first Apply.
 func (s *Store) Observe(o Observer) { s.observer = o }
+
+// ObserveLeases registers the observer of granted and revoked leases, before the first Apply. It is
+// called during Apply, before the changes become visible to readers.
+func (s *Store) ObserveLeases(o lease.Observer) { s.leaseObserver = o }
+
+// ObserveMembers registers, before the first Apply, a function that Apply and Install call with
+// each new member table. It must not block or call the Store.
+func (s *Store) ObserveMembers(changed func(MemberTable)) { s.memberObserver = changed }
+
+// PruneUrgentlyIf makes pruning shorten its pauses while urgent returns true, to free memory.
+func (s *Store) PruneUrgentlyIf(urgent func() bool) { s.pruner.urgent.Store(&urgent) }

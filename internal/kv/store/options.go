@@ -7,7 +7,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/raft/sizing"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica/eintr"
@@ -48,12 +47,6 @@ type Options struct {
 	// StageSyncBytes is the number of bytes of a received snapshot after which they are written
 	// back to disk. 0 selects a default that suits a disk shared with the Raft log.
 	StageSyncBytes int
-	// Leases, if set, is notified of granted and revoked leases. It is called during Apply, before
-	// the changes become visible to readers.
-	Leases lease.Observer
-	// Members, if set, is called with each new member table, from Apply or Install. It must not
-	// block or call the Store.
-	Members func(MemberTable)
 	// CatalogChanged, if set, is called when Catalog may have changed. It must not block.
 	CatalogChanged func()
 	// OnLoadProgress, if set, receives progress reports while Open reads the keys; see
@@ -79,8 +72,6 @@ type Options struct {
 	Sleep func(time.Duration)
 	// Pruned, if set, is called after each pruning step.
 	Pruned func(PruneStep)
-	// PruneUrgently, if set, reports whether pruning should shorten its pauses to free memory.
-	PruneUrgently func() bool
 	// Fatal is called when the disk fails. The process must then exit promptly (invariant R6).
 	// Fatal may be called more than once, and from Pebble's goroutines. The default panics.
 	Fatal func(error)

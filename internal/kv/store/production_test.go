@@ -144,7 +144,6 @@ func (r *storageRun) options() Options {
 	return Options{
 		FS: descriptorFS{r.disk}, Dir: testDir, Now: time.Now, SlowApply: time.Hour,
 		Sleep:           func(d time.Duration) { <-time.After(min(d, time.Millisecond)) },
-		PruneUrgently:   func() bool { return true },
 		MemTableBytes:   oneOf[uint64](r.rng, 64<<10, 256<<10, 4<<20),
 		BlockCacheBytes: oneOf[int64](r.rng, 1, 1<<20),
 		ValueCacheBytes: oneOf[int64](r.rng, 1, 16<<10, 0),
@@ -385,6 +384,7 @@ func (r *storageRun) crash(options func() Options) {
 	r.disk = r.disk.Crash(r.rng, simdisk.DrawLoss(r.rng))
 	mustClose(r.t, r.store)
 	r.store = mustOpen(r.t, options())
+	r.store.PruneUrgentlyIf(func() bool { return true })
 	err := r.store.Failure()
 	if err == nil && clean && r.store.Position().Index < durable {
 		r.must(fmt.Errorf("the store has lost the durable entry %d", durable))

@@ -43,6 +43,7 @@ type PruneStep struct {
 
 // pruner removes compacted revisions in the background, and reclaims their disk space.
 type pruner struct {
+	urgent  atomic.Pointer[func() bool] // see Store.PruneUrgentlyIf
 	db      *database
 	indexer *indexer
 	stager  *stager
@@ -206,7 +207,8 @@ func (p *pruner) choosePause(progress pruneProgress, took, elapsed time.Duration
 }
 
 func (p *pruner) isUrgent() bool {
-	return p.db.opts.PruneUrgently != nil && p.db.opts.PruneUrgently()
+	urgent := p.urgent.Load()
+	return urgent != nil && (*urgent)()
 }
 
 // pauseAfterStep returns how long to pause after a pruning step, given the duration of the step and

@@ -66,8 +66,8 @@ func (s *Store) announceTables(g *generation, t *tables) {
 	if t.level.changed {
 		s.publishLevel(g)
 	}
-	if t.members.changed && s.opts.Members != nil {
-		s.opts.Members(t.members.load())
+	if t.members.changed && s.memberObserver != nil {
+		s.memberObserver(t.members.load())
 	}
 	if t.catalog.changed {
 		s.opts.CatalogChanged()

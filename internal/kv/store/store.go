@@ -2,6 +2,7 @@ package store
 
 import (
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -22,8 +23,10 @@ type Store struct {
 	indexer indexer
 
 	// observer and tokens may be nil. They are set before the first Apply.
-	observer Observer
-	tokens   Tokens
+	observer       Observer
+	leaseObserver  lease.Observer
+	memberObserver func(MemberTable)
+	tokens         Tokens
 	// reader and decoded are used only by the apply goroutine, and reuse their memory.
 	reader  *command.Reader
 	decoded []decodedCommand

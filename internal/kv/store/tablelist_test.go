@@ -99,7 +99,6 @@ func TestEveryTableIsPublishedAndStored(t *testing.T) {
 	for name, change := range tableChanges {
 		t.Run(name, func(t *testing.T) {
 			opts, announced := testOptions(vfs.NewMem()), ""
-			opts.Members = func(MemberTable) { announced += "members " }
 			opts.CatalogChanged = func() { announced += "catalog " }
 			opts.OnCorruptOpen = func(cause error, _ group.Configuration) error { return cause }
 			_, err := CreateFrom(opts, testPosition, testMembers, 0, false, func(i *Import) error {
@@ -110,6 +109,7 @@ func TestEveryTableIsPublishedAndStored(t *testing.T) {
 				t.Fatal(err)
 			}
 			s := mustOpen(t, opts)
+			s.ObserveMembers(func(MemberTable) { announced += "members " })
 			before := showTable(s, name)
 			change(t, s)
 			after := showTable(s, name)

@@ -42,6 +42,8 @@ type Authentication struct {
 // Config configures an Authorizer.
 type Config struct {
 	Authentication
+	// JWT is the result of Authentication.LoadJWT.
+	JWT *auth.JWT
 	// AdmitPassword is required.
 	AdmitPassword auth.AdmitPassword
 
@@ -92,29 +94,32 @@ type Authorizer struct {
 	unknownUsers unknownUsers
 }
 
-// New returns an Authorizer. It fails if the token options are invalid.
-func New(c Config) (*Authorizer, error) {
+// LoadJWT checks AuthToken, and reads the keys that it names. The result is nil for simple tokens.
+func (c Authentication) LoadJWT(log *slog.Logger) (*auth.JWT, error) {
 	opts, err := auth.ParseOptions(c.AuthToken)
 	if err != nil {
 		return nil, err
 	}
+	if len(opts.Unknown) > 0 {
+		log.Warn("ignoring unknown --auth-token options", "options", opts.Unknown)
+	}
+	if !opts.JWT {
+		return nil, nil
+	}
+	return auth.NewJWT(opts, bounded.ReadCredentials, time.Now)
+}
+
+// New returns an Authorizer.
+func New(c Config) *Authorizer {
 	a := &Authorizer{
 		passwords:   auth.NewPasswords(c.BcryptCost, c.AdmitPassword),
 		simple:      auth.NewSimpleTokens(c.AuthTokenTTL, time.Now),
 		commonNames: c.ClientCertAuth, store: c.Store, catchUp: c.CatchUp, logger: c.Logger,
 		denied: c.Denied, loggedIn: c.LoggedIn, unguarded: c.Unguarded, unconfirmed: c.Unconfirmed,
-		expired: c.Expired,
+		expired: c.Expired, jwt: c.JWT,
 	}
 	a.observer = &observer{authorizer: a, changed: c.Changed}
-	if opts.JWT {
-		if a.jwt, err = auth.NewJWT(opts, bounded.ReadCredentials, time.Now); err != nil {
-			return nil, err
-		}
-	}
-	if len(opts.Unknown) > 0 {
-		c.Logger.Warn("ignoring unknown --auth-token options", "options", opts.Unknown)
-	}
-	return a, nil
+	return a
 }
 
 // Tokens returns the observer that the store must notify of changes to tokens, users and roles.

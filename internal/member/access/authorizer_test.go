@@ -57,7 +57,7 @@ func newAuthorizer(t *testing.T, commonNames bool) (*Authorizer, *accountStore) 
 	} {
 		s.apply(req)
 	}
-	a, err := New(Config{
+	a := New(Config{
 		Store:          s,
 		Authentication: Authentication{ClientCertAuth: commonNames, BcryptCost: bcrypt.MinCost},
 		Logger:         slog.New(slog.DiscardHandler),
@@ -66,9 +66,6 @@ func newAuthorizer(t *testing.T, commonNames bool) (*Authorizer, *accountStore) 
 		LoggedIn:       func(context.Context, string, string, error) {},
 		AdmitPassword:  func(context.Context, []byte) (func(), error) { return func() {}, nil },
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	return a, s
 }
 

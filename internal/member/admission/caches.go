@@ -50,7 +50,7 @@ func (c *caches) grownBytes() int64 {
 func (c *Controller) resizeCachesLocked() {
 	s := cacheSizer{pressure: c.Pressure(), freeBytes: math.MaxInt64}
 	for m := range c.members {
-		s.databaseBytes += m.member.Store().LogicalBytes()
+		s.databaseBytes += m.member.Store.LogicalBytes()
 	}
 	if c.Limits().TotalBytes != 0 {
 		s.freeBytes = c.Limits().UsableBytes / 4
@@ -64,7 +64,7 @@ func (c *Controller) resizeCachesLocked() {
 }
 
 func (c *Cluster) resizeCaches(s *cacheSizer) {
-	l, store, hub, sizes := c.limits.Load(), c.member.Store(), c.member.Hub(), &c.caches
+	l, store, hub, sizes := c.limits.Load(), c.member.Store, c.member.Hub, &c.caches
 	missing, watchMisses := sizes.sampleValueMisses(store.ValueCacheMisses()), hub.RingMisses()
 	sizes.valueBytes = s.next(sizes.valueBytes, l.ValueCacheBytes, missing)
 	sizes.watchBytes = s.next(sizes.watchBytes, l.WatchCacheBytes, watchMisses > sizes.watchMisses)
@@ -83,10 +83,10 @@ func (c *Cluster) resizeCaches(s *cacheSizer) {
 func (c *Controller) resizeIndexesLocked() {
 	total, used := c.Limits().IndexBytes, int64(0)
 	for m := range c.members {
-		used += m.member.Store().IndexBytes()
+		used += m.member.Store.IndexBytes()
 	}
 	for m := range c.members {
-		s := m.member.Store()
+		s := m.member.Store
 		s.ResizeIndex(indexShare(total, used-s.IndexBytes(), len(c.members)))
 	}
 }

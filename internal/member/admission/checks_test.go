@@ -53,8 +53,8 @@ func (*fakeStore) LeaseKeyCount(id lease.ID) int { return int(id) }
 func (s *fakeStore) cluster() *Cluster {
 	c := newController(Config{Limits: sizing.LimitsFor(128*mib, mib)})
 	return c.NewCluster(Root, Member{
-		Store: func() Store { return s }, Logger: c.cfg.Logger,
-		Hub:       func() *watch.Hub { return new(watch.Hub) },
+		Store: s, Logger: c.cfg.Logger,
+		Hub:       new(watch.Hub),
 		Audit:     func(proto.Message, bool) error { return nil },
 		Authorize: func(context.Context, auth.Caller, proto.Message) error { return nil },
 		Quota:     func() int64 { return 1000 }, Compacts: func() bool { return false },

@@ -111,8 +111,8 @@ type ClusterLimits struct {
 // Member holds the parts of a member that admission uses. The functions must be safe for concurrent
 // use, and are not called before the member's first request or Cluster.Run.
 type Member struct {
-	Store func() Store
-	Hub   func() *watch.Hub
+	Store Store
+	Hub   *watch.Hub
 	// Audit returns an error if the audit log must record a request but cannot.
 	Audit func(req proto.Message, write bool) error
 	// Authorize checks the permissions for a write. It may block.
@@ -121,7 +121,7 @@ type Member struct {
 	// automatically as the database nears it.
 	Quota    func() int64
 	Compacts func() bool
-	// Shares is nil without --kubernetes-shares.
+	// Shares may be nil.
 	Shares Shares
 	// Disk may be nil.
 	Disk Disk

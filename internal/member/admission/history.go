@@ -42,7 +42,7 @@ func (c *Cluster) admitHistory(t *Ticket) error {
 	if t.Kind != Write {
 		return nil
 	}
-	s, quota := c.member.Store(), c.member.Quota()
+	s, quota := c.member.Store, c.member.Quota()
 	if quota > 0 && s.SizeBytes() >= quota/10*9 && command.Cost(t.Message) > 0 &&
 		!c.member.Compacts() && len(s.Quotas()) > 0 {
 		return ErrWait
@@ -57,7 +57,7 @@ func (c *Cluster) checkHistory(ctx context.Context, t *Ticket) (err error) {
 		return err
 	}
 	exceeded := c.prefixesOverShare()
-	allowsDeletion := c.member.Store().SizeBytes() < c.member.Quota()/20*19
+	allowsDeletion := c.member.Store.SizeBytes() < c.member.Quota()/20*19
 	traffic.Walk(t.Message, nil, func(op, _ any) {
 		if put, ok := op.(*pb.PutRequest); ok && slices.ContainsFunc(exceeded, func(p string) bool {
 			return strings.HasPrefix(string(put.Key), p)
@@ -78,8 +78,8 @@ func (c *Cluster) prefixesOverShare() []string {
 	if time.Since(h.estimated) < historyInterval {
 		return h.exceeded
 	}
-	quotas := c.member.Store().Quotas()
-	keys, bytesEach, err := c.member.Store().SampleHistory(historySamples)
+	quotas := c.member.Store.Quotas()
+	keys, bytesEach, err := c.member.Store.SampleHistory(historySamples)
 	if h.estimated = time.Now(); err != nil {
 		c.member.Logger.Warn("failed to sample the history; using the previous estimate",
 			"error", err)

@@ -46,7 +46,7 @@ func (c *Cluster) admitLease(t *Ticket) error {
 	if !ok || t.flow == nil {
 		return nil
 	}
-	l, limit, existing := &c.leases, c.member.MaxLeases, c.member.Store().LeaseCount()
+	l, limit, existing := &c.leases, c.member.MaxLeases, c.member.Store.LeaseCount()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	owner := l.clients[t.principal.client()]

@@ -97,14 +97,14 @@ func (c *Cluster) checkDelete(ctx context.Context, t *Ticket) error {
 	}
 	var keys int64
 	for _, del := range rangeDeletes(t) {
-		resp, err := c.member.Store().Range(ctx,
+		resp, err := c.member.Store.Range(ctx,
 			&pb.RangeRequest{Key: del.Key, RangeEnd: del.RangeEnd, CountOnly: true})
 		if err != nil {
 			return err
 		}
 		keys += resp.Count
 	}
-	return c.reserveDelete(keys, c.member.Hub().Recording())
+	return c.reserveDelete(keys, c.member.Hub.Recording())
 }
 
 // rangeDeletes returns the deletes of key ranges in a request, from both branches of a transaction.
@@ -130,7 +130,7 @@ func (c *Cluster) checkLeasedPut(ctx context.Context, t *Ticket) error {
 		return err
 	}
 	for _, put := range c.putsOnFullLeases(t) {
-		resp, err := c.member.Store().Range(ctx, &pb.RangeRequest{Key: put.Key})
+		resp, err := c.member.Store.Range(ctx, &pb.RangeRequest{Key: put.Key})
 		if err != nil {
 			return err
 		}
@@ -146,7 +146,7 @@ func (c *Cluster) putsOnFullLeases(t *Ticket) (all []*pb.PutRequest) {
 	traffic.Walk(t.Message, nil, func(op, _ any) {
 		put, _ := op.(*pb.PutRequest)
 		id := lease.ID(put.GetLease())
-		if id != 0 && !c.canRevoke(int64(c.member.Store().LeaseKeyCount(id))) {
+		if id != 0 && !c.canRevoke(int64(c.member.Store.LeaseKeyCount(id))) {
 			all = append(all, put)
 		}
 	})

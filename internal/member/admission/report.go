@@ -46,11 +46,11 @@ func (c *Cluster) Observe() (all []health.Observation) {
 	if c.streams.Usage(c.id).Exhausted {
 		all = append(all, health.Observation{Code: health.StreamsExhausted})
 	}
-	if limit := c.member.MaxLeases; limit > 0 && c.member.Store().LeaseCount() >= limit {
+	if limit := c.member.MaxLeases; limit > 0 && c.member.Store.LeaseCount() >= limit {
 		all = append(all, health.Observation{Code: health.LeasesExhausted})
 	}
 	if who, shortage := c.mostDelayed(); shortage != "" {
-		if c.member.Store().Auth().Enabled() { // every user can see the findings
+		if c.member.Store.Auth().Enabled() { // every user can see the findings
 			who = "a user"
 		}
 		all = append(all,
@@ -110,10 +110,10 @@ type MemoryComponent struct {
 // MemoryUse returns the memory that counts toward the budget, and the member's components. The
 // component "other" is reported only if Config.ProcessMemory is set.
 func (c *Cluster) MemoryUse() (usedBytes int64, components []MemoryComponent) {
-	db, b := c.member.Store().MemoryUse(), c.Budgets
+	db, b := c.member.Store.MemoryUse(), c.Budgets
 	components = []MemoryComponent{
 		{"index", db.Index}, {"value_cache", db.ValueCache}, {"block_cache", db.BlockCache},
-		{"memtables", db.MemTables}, {"watch_cache", int64(c.member.Hub().RingBytes())},
+		{"memtables", db.MemTables}, {"watch_cache", int64(c.member.Hub.RingBytes())},
 		{"requests", b.Requests.Held() + b.Bodies.Held()}, {"responses", b.Responses.Held()},
 	}
 	for _, part := range components {

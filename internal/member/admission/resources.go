@@ -168,3 +168,6 @@ func (c *Cluster) releaseSpaceLocked(t *Ticket, _ Outcome) {
 		c.member.Shares.Release(t.reservedBytes)
 	}
 }
+
+// SetShares sets Member.Shares. It must precede Run and the first request.
+func (c *Cluster) SetShares(s Shares) { c.member.Shares = s }

@@ -105,7 +105,7 @@ func (c *Controller) spareSmallClustersLocked(usedBytes int64) {
 
 // heldBytes estimates the memory that a cluster's data and clients hold. It requires a budget.
 func (c *Cluster) heldBytes() int64 {
-	s, b := c.member.Store(), c.Budgets
+	s, b := c.member.Store, c.Budgets
 	bytes := s.IndexBytes() + int64(s.LeaseCount())*leaseBytes +
 		b.Requests.Held() + b.Bodies.Held() + b.Responses.Held()
 	for _, p := range c.pools() {

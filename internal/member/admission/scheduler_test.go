@@ -47,7 +47,7 @@ func addCluster(t *testing.T, c *Controller, id uint64) *Cluster {
 	t.Cleanup(func() { _ = s.Close() })
 	hub := watch.NewHub(s, watch.Options{})
 	return c.NewCluster(id, Member{
-		Store: func() Store { return s }, Hub: func() *watch.Hub { return hub },
+		Store: s, Hub: hub,
 		Audit: func(proto.Message, bool) error { return nil }, Quota: func() int64 { return -1 },
 		Logger: c.cfg.Logger,
 	})
@@ -345,7 +345,7 @@ func TestSmallRangeDoesNotWaitForItsOwnLists(t *testing.T) {
 			b, err := command.Encode(&pb.InternalRaftRequest{
 				Put: &pb.PutRequest{Key: []byte(key), Value: make([]byte, size)},
 			})
-			s := c.member.Store().(*store.Store)
+			s := c.member.Store.(*store.Store)
 			at := s.Position()
 			at.Index++
 			entries := []group.Entry{{Index: at.Index, Term: at.Term, Commands: [][]byte{b}}}
@@ -500,8 +500,8 @@ func (s *diskIndexStore) SmallRangeBytesOnDisk(key, _ []byte, _ int64) (int64, b
 
 func TestSmallRangeOnDiskDoesNotWaitForItsOwnLists(t *testing.T) {
 	inBubble(t, Fairness{}, func(t *testing.T, c *Cluster) {
-		s := &diskIndexStore{Store: c.member.Store()}
-		c.member.Store = func() Store { return s }
+		s := &diskIndexStore{Store: c.member.Store}
+		c.member.Store = s
 		contend(c)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()

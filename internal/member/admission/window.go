@@ -60,7 +60,7 @@ func (c *Cluster) sizeRange(t *Ticket) error {
 	if !ok || t.flow == nil || !t.Scan || r.Revision > 0 || c.allowance.Load() == 0 {
 		return nil
 	}
-	s := c.member.Store()
+	s := c.member.Store
 	if s.UsesDiskIndex() {
 		return ErrWait // a disk read would hold up the other requests of the connection
 	}
@@ -73,7 +73,7 @@ func (c *Cluster) sizeRange(t *Ticket) error {
 // sizeRangeOnDisk completes sizeRange.
 func (c *Cluster) sizeRangeOnDisk(_ context.Context, t *Ticket) error {
 	r := t.Message.(*pb.RangeRequest)
-	size, ok := c.member.Store().SmallRangeBytesOnDisk(r.Key, r.RangeEnd, budget.SmallBytes)
+	size, ok := c.member.Store.SmallRangeBytesOnDisk(r.Key, r.RangeEnd, budget.SmallBytes)
 	if ok {
 		t.treatAsGet(size)
 	}

@@ -150,8 +150,7 @@ func (h *Handshaker) LoadInitialState(dir *datadir.Dir, have *datadir.Identity) 
 	}
 	began.clusters = restore.ParseClustersPoint(have.ClustersPoint)
 	h.initial = &began
-	// The founders of a logical cluster are all empty: one with data begins as the only member.
-	if !began.running && !h.Local.IsLogical() {
+	if !began.running && !h.Local.Policy.HasRandomID {
 		h.startup.begin(h.Local.ID(), h.Local.Members())
 	}
 	return nil

@@ -25,7 +25,7 @@ import (
 // Member holds the operations that a Monitor uses. They must be safe for concurrent use.
 type Member struct {
 	Local
-	Store func() Store
+	Store Store
 	// CheckDirectory returns an error if the data directory as a whole is lost.
 	CheckDirectory func() error
 	// RecheckWatches ends the watches of a database that has failed.
@@ -68,8 +68,9 @@ type Config struct {
 	ScrubInterval   time.Duration
 	ElectionTimeout time.Duration
 	// Service is the name of the peer RPC service that has the methods of this package.
-	Service string
-	Logger  *slog.Logger
+	Service  string
+	Notifier *Notifier
+	Logger   *slog.Logger
 }
 
 // Monitor watches the files of one member. Its methods are safe for concurrent use.
@@ -77,8 +78,8 @@ type Monitor struct {
 	cfg    Config
 	member Member
 
-	reportDue, repairDue, logRecheckDue chan struct{}
-	repairing                           chan struct{} // holds a token during a repair
+	*Notifier
+	repairing chan struct{} // holds a token during a repair
 
 	scrubbed  atomic.Pointer[time.Time] // the end of the last complete scrub
 	logDamage atomic.Pointer[error]
@@ -91,9 +92,7 @@ type Monitor struct {
 // New returns the Monitor of a member that may not be open yet.
 func New(cfg Config, member Member) *Monitor {
 	return &Monitor{
-		cfg: cfg, member: member, reportDue: make(chan struct{}, 1),
-		repairDue: make(chan struct{}, 1), repairing: make(chan struct{}, 1),
-		logRecheckDue: make(chan struct{}, 1),
+		cfg: cfg, member: member, Notifier: cfg.Notifier, repairing: make(chan struct{}, 1),
 	}
 }
 
@@ -106,16 +105,9 @@ func (m *Monitor) Start(tasks *supervisor.Supervisor) {
 	tasks.GoAfterCutover(m.runRepairs)
 }
 
-// Notify implements store.Options.OnDamage.
-func (m *Monitor) Notify() {
-	for _, due := range []chan struct{}{m.reportDue, m.repairDue, m.logRecheckDue} {
-		wait.Signal(due)
-	}
-}
-
 // Damage returns the known corruption of the database or else of the Raft log, or nil.
 func (m *Monitor) Damage() error {
-	return cmp.Or(m.member.Store().Damage().Err, m.LogDamage())
+	return cmp.Or(m.member.Store.Damage().Err, m.LogDamage())
 }
 
 // LogDamage returns the known corruption of the Raft log, or nil.
@@ -127,14 +119,14 @@ func (m *Monitor) Scrubbed() time.Time { return valueOf(&m.scrubbed) }
 // Unfit reports whether clients should use another member. The last copy stays in service for as
 // long as it can serve any key.
 func (m *Monitor) Unfit() bool {
-	state := m.member.Store()
+	state := m.member.Store
 	return state.Failure() != nil || m.hasIntactPeer.Load() && state.Damage().Encountered
 }
 
 // Outage returns nil unless the database has failed and another voter can serve instead. The
 // channel is closed when that has ended. The clients of the last copy get an error instead.
 func (m *Monitor) Outage() <-chan struct{} {
-	if ended := m.outage.Load(); ended != nil && m.member.Store().Failure() != nil {
+	if ended := m.outage.Load(); ended != nil && m.member.Store.Failure() != nil {
 		return *ended
 	}
 	return nil
@@ -150,7 +142,7 @@ func (m *Monitor) setOutage(active bool) {
 
 // Observe returns the known corruption. It does not block.
 func (m *Monitor) Observe() (all []health.Observation) {
-	if d := m.member.Store().Damage(); d.Err != nil {
+	if d := m.member.Store.Damage(); d.Err != nil {
 		if errors.Is(d.Err, mvcc.ErrMalformed) { // the details may include a key
 			d.Err = mvcc.ErrMalformed
 		}
@@ -182,7 +174,7 @@ func (m *Monitor) runReports(ctx context.Context) {
 					`see "kvorum status"; if this is the last copy, see "kvorum recover --salvage"`)
 			}
 			was := failed
-			if failed = m.member.Store().Failure() != nil; failed && !was {
+			if failed = m.member.Store.Failure() != nil; failed && !was {
 				m.cfg.Logger.Error("the database has failed; rejecting requests until a repair")
 				m.member.RecheckWatches()
 			}
@@ -227,3 +219,19 @@ func await(ctx context.Context, signal <-chan struct{}) bool {
 }
 
 func valueOf[T any](p *atomic.Pointer[T]) T { return *cmp.Or(p.Load(), new(T)) }
+
+// Notifier wakes the tasks of a Monitor. It is separate because the store can report corruption
+// while it opens, and a Monitor needs an open store.
+type Notifier struct{ reportDue, repairDue, logRecheckDue chan struct{} }
+
+// NewNotifier returns a Notifier for one Monitor.
+func NewNotifier() *Notifier {
+	return &Notifier{make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)}
+}
+
+// Notify implements store.Options.OnDamage.
+func (n *Notifier) Notify() {
+	for _, due := range []chan struct{}{n.reportDue, n.repairDue, n.logRecheckDue} {
+		wait.Signal(due)
+	}
+}

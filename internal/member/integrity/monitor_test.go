@@ -77,9 +77,10 @@ func startCluster(t *testing.T, databases ...condition) []*testMember {
 		mustSucceed(t, err)
 		t.Cleanup(func() { _ = m.replica.Close() })
 		m.monitor = New(Config{
-			ElectionTimeout: electionTimeout, Logger: slog.New(slog.DiscardHandler),
+			Notifier: NewNotifier(), ElectionTimeout: electionTimeout,
+			Logger: slog.New(slog.DiscardHandler),
 		}, Member{
-			Local: m, Store: func() Store { return m }, CheckDirectory: func() error { return nil },
+			Local: m, Store: m, CheckDirectory: func() error { return nil },
 			RecheckWatches: func() { m.watchesChecked.Store(true) },
 		})
 	}

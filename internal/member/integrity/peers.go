@@ -45,7 +45,7 @@ const (
 )
 
 func (m *Monitor) condition() condition {
-	switch state := m.member.Store(); {
+	switch state := m.member.Store; {
 	case state.Failure() != nil, state.AlarmActive(pb.AlarmType_CORRUPT, m.member.ID()):
 		return unusable
 	case m.Damage() != nil:
@@ -61,7 +61,7 @@ func (m *Monitor) HandleCondition() *wrapperspb.UInt32Value {
 
 // peers returns the other members that have started.
 func (m *Monitor) peers() []store.Member {
-	return slices.DeleteFunc(slices.Clone(m.member.Store().Members()), func(p store.Member) bool {
+	return slices.DeleteFunc(slices.Clone(m.member.Store.Members()), func(p store.Member) bool {
 		return p.ID == m.member.ID() || p.Pending()
 	})
 }
@@ -127,7 +127,7 @@ func (m *Monitor) SendDatabase(stream grpc.ServerStream) error {
 	if err := m.checkSource(req); err != nil {
 		return err
 	}
-	view, err := m.member.Store().View()
+	view, err := m.member.Store.View()
 	if err != nil {
 		return err
 	}
@@ -141,7 +141,7 @@ func (m *Monitor) SendDatabase(stream grpc.ServerStream) error {
 
 // checkSource returns an error unless this member's database is fit to replace the requester's.
 func (m *Monitor) checkSource(req databaseRequest) error {
-	state, r := m.member.Store(), m.member.Replica()
+	state, r := m.member.Store, m.member.Replica()
 	switch {
 	// Corruption that only a scrub has found may be outside the data, for example in the manifest.
 	// Otherwise the transfer fails on a checksum.

@@ -30,7 +30,7 @@ var errNoSource = errors.New("no other member has supplied an intact copy")
 
 // runRepairs repairs the database whenever it is corrupt, if that is automatic.
 func (m *Monitor) runRepairs(ctx context.Context) {
-	for state := m.member.Store(); await(ctx, m.repairDue); {
+	for state := m.member.Store; await(ctx, m.repairDue); {
 		backoff, logged := wait.Backoff{Min: m.cfg.ElectionTimeout / 4, Max: maxRepairBackoff}, ""
 		var leaderless time.Time // the first of the consecutive samples without a leader
 		var failing time.Time    // the first failed repair of a database that cannot serve
@@ -85,11 +85,11 @@ func (m *Monitor) recheck(ctx context.Context) bool {
 	case <-ctx.Done():
 		return false
 	}
-	cause := m.member.Store().Damage().Err
+	cause := m.member.Store.Damage().Err
 	if cause == nil {
 		return false
 	}
-	err := m.member.Store().Recheck(func(pos group.Position, own io.Reader) error {
+	err := m.member.Store.Recheck(func(pos group.Position, own io.Reader) error {
 		err := m.member.Replica().Repair(pos, own)
 		if err != nil {
 			m.cfg.Logger.Warn("failed to rebuild the database from its own records", "error", err)
@@ -108,7 +108,7 @@ func (m *Monitor) setFailed(err error) {
 }
 
 func (m *Monitor) checkKept() error {
-	kept, err := m.member.Store().KeptDatabases()
+	kept, err := m.member.Store.KeptDatabases()
 	if len(kept) >= maxKeptDatabases {
 		return fmt.Errorf("it has been repaired %d times, so the disk is probably failing: "+
 			"replace the disk, or delete %s and the directories like it", len(kept), kept[0])
@@ -125,7 +125,7 @@ func (m *Monitor) Repair(ctx context.Context) (source string, err error) {
 	case <-ctx.Done():
 		return "", context.Cause(ctx)
 	}
-	cause, began := m.member.Store().Damage().Err, time.Now()
+	cause, began := m.member.Store.Damage().Err, time.Now()
 	if err := m.LogDamage(); cause == nil && err != nil {
 		return "", fmt.Errorf("%w; a Raft log cannot be repaired: run \"kvorum snapshot save\" "+
 			"before the member stops, and see \"kvorum status\"", err)

@@ -46,7 +46,7 @@ func (firstMember) ID() group.MemberID       { return 1 }
 func (firstMember) Replica() *replica.Member { return nil }
 
 func monitorOf(s fakeStore) *Monitor {
-	return New(Config{}, Member{Local: firstMember{}, Store: func() Store { return s }})
+	return New(Config{Notifier: NewNotifier()}, Member{Local: firstMember{}, Store: s})
 }
 
 func TestInconsistentMemberIsNoSource(t *testing.T) {

@@ -58,7 +58,7 @@ func (m *Monitor) Scrub(ctx context.Context) error {
 	defer scrubs.Add(-1)
 	began := time.Now()
 	p := &pacer{ctx: ctx, resumed: began}
-	err := errors.Join(m.ScrubLog(p.pace), m.member.Store().Scrub(p.pace))
+	err := errors.Join(m.ScrubLog(p.pace), m.member.Store.Scrub(p.pace))
 	switch {
 	case err == nil:
 		m.scrubbed.Store(new(time.Now()))

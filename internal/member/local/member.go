@@ -39,14 +39,27 @@ type RequestLimits struct {
 	MaxTxnOps int
 }
 
+// Policy holds the decisions that several services take from the program that runs the member. The
+// zero value suits a member that has its machine to itself.
+type Policy struct {
+	// SharesMachine is set if another member of the process looks after the machine. That member
+	// probes its disk and network, reports its limits, and maintains its old data.
+	SharesMachine bool
+	// HidesMachine is set if the clients, including root, are not the machine's operators. They
+	// see none of its paths, backup locations or resources.
+	HidesMachine bool
+	// HasRandomID is set if the cluster ID was drawn at random instead of being derived from flags.
+	// Two clusters then never have the same ID, and its founders need not compare their data.
+	HasRandomID bool
+}
+
 // Config describes a Member.
 type Config struct {
 	ID      group.MemberID
 	Cluster uint64
 	// Disk is the ID of the data directory.
 	Name, Disk string
-	// Logical is set for a member of a logical cluster.
-	Logical bool
+	Policy     Policy
 
 	ElectionTimeout time.Duration
 	RequestLimits
@@ -66,6 +79,7 @@ type Member struct {
 	engine.Peers
 	Transport engine.PeerStatuses
 
+	Policy   Policy
 	Setup    SetupGate
 	Observer Observer
 	Logger   *slog.Logger
@@ -86,7 +100,10 @@ func New(cfg Config) *Member {
 	if cfg.Observer == nil {
 		cfg.Observer = nopObserver{}
 	}
-	return &Member{Observer: cfg.Observer, Logger: cfg.Logger, cfg: cfg, ready: make(chan struct{})}
+	return &Member{
+		Policy: cfg.Policy, Observer: cfg.Observer, Logger: cfg.Logger, cfg: cfg,
+		ready: make(chan struct{}),
+	}
 }
 
 // ID returns the member ID.
@@ -100,9 +117,6 @@ func (l *Member) Name() string { return l.cfg.Name }
 
 // Disk returns the ID of the member's data directory.
 func (l *Member) Disk() string { return l.cfg.Disk }
-
-// IsLogical reports whether the member belongs to a logical cluster.
-func (l *Member) IsLogical() bool { return l.cfg.Logical }
 
 // Replica returns nil until the replica is open, which is only after the cutover from etcd.
 func (l *Member) Replica() *replica.Member { return l.replica.Load() }

@@ -14,7 +14,16 @@ import (
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/member/request"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
+	"github.com/kvorum/kvorum/internal/storage/restore"
 )
+
+// FormerEtcd describes the older etcd release whose rules the cluster keeps.
+type FormerEtcd interface {
+	// SnapshotVersions returns the versions of that release, if a snapshot must have them.
+	SnapshotVersions() (cluster, storage string, ok bool)
+	// SnapshotRelease returns the value of etcdsnap.Features.EtcdRelease.
+	SnapshotRelease() string
+}
 
 // Snapshots streams backups to clients. Its methods are safe for concurrent use.
 type Snapshots struct {
@@ -22,18 +31,15 @@ type Snapshots struct {
 	Auth      *request.Guard
 	Admission *admission.Cluster
 	Store     Store
-	// Supported is the etcd version of a snapshot, unless KeptVersions returns that of an older
-	// etcd.
-	Supported    store.Version
-	KeptVersions func() (cluster, storage string, ok bool)
-	// EtcdRelease returns the value of etcdsnap.Features.EtcdRelease.
-	EtcdRelease func() string
-	// Convert is migration.Snapshot. The caller passes it so that this package does not link the
-	// migration.
-	Convert func(ctx context.Context, view *store.Export, cluster, storage string) etcdsnap.State
+	// Supported is the etcd version of a snapshot, unless FormerEtcd keeps an older one.
+	Supported store.Version
+	// FormerEtcd may be nil.
+	FormerEtcd FormerEtcd
 	// Revocations is member.Hooks.RevocationLists.
 	Revocations func() [][]byte
-	// Hosted is nil in a logical cluster. It is like member.Hosted.Member.
+	// Hosted, if set, returns the service of another cluster on the machine, or nil. authorize
+	// decides whether a client of this cluster, who may have been authenticated as its
+	// administrator, may read that cluster's data.
 	Hosted func(cluster uint64) (member *Snapshots, authorize func(authenticated bool) error)
 }
 
@@ -97,19 +103,21 @@ func (s *Snapshots) sendSnapshot(
 	ctx context.Context, view *store.Export, send func(*pb.SnapshotResponse) error,
 ) error {
 	started := time.Now()
-	cluster, storage, kept := s.KeptVersions()
-	if !kept {
-		cluster, storage = s.Supported.MajorMinor().String(), local.StorageVersion
-	}
-	state := s.Convert(ctx, view, cluster, storage)
+	state := restore.SnapshotState(ctx, view, s.Supported.MajorMinor().String(),
+		local.StorageVersion)
 	state.Features.Cluster = s.Local.ClusterID()
-	state.Features.EtcdRelease = s.EtcdRelease()
+	if s.FormerEtcd != nil {
+		state.Features.EtcdRelease = s.FormerEtcd.SnapshotRelease()
+		if cluster, storage, kept := s.FormerEtcd.SnapshotVersions(); kept {
+			state.ClusterVersion, state.StorageVersion = cluster, storage
+		}
+	}
 	if s.Revocations != nil { // they include the replicated ones, and need no quorum
 		state.Features.Revocations = s.Revocations()
 	}
 	if w := s.Local.MemberTable().Witness; w != nil && w.ID != 0 {
 		state.Features.Witness = &etcdsnap.Witness{ID: uint64(w.ID)}
-		if !s.Local.IsLogical() { // a tenant must not see the operator's storage
+		if !s.Local.Policy.HidesMachine {
 			state.Features.Witness.Location = w.Location
 		}
 	}
@@ -121,7 +129,7 @@ func (s *Snapshots) sendSnapshot(
 	log.Info("sending database snapshot to client")
 	err = w.Stream(func(piece []byte, remainingBytes int64) error {
 		return send(&pb.SnapshotResponse{
-			Blob: piece, RemainingBytes: uint64(remainingBytes), Version: storage,
+			Blob: piece, RemainingBytes: uint64(remainingBytes), Version: state.StorageVersion,
 		})
 	})
 	if err != nil {

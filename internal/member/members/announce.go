@@ -86,7 +86,7 @@ func (s *Service) peerMoved(
 	}
 	ping, cancel := context.WithTimeout(ctx, formerAddressTimeout)
 	defer cancel()
-	if s.Witness.Ping(ping, group.MemberID(req.ID)) == nil {
+	if s.Ping(ping, group.MemberID(req.ID)) == nil {
 		return nil, status.Error(codes.AlreadyExists,
 			"the member responds at its recorded peer URLs: if this process runs on a copy of "+
 				"its data directory, stop it")

@@ -30,7 +30,7 @@ const progressRetryInterval, progressTimeout = 100 * time.Millisecond, 2 * time.
 // cluster adapts the local member to membership.Cluster.
 type cluster struct {
 	*local.Member
-	witness *witnessctl.Controller
+	service *Service
 }
 
 func (c cluster) CheckQuorum(ctx context.Context, r replica.Reconfiguration) error {
@@ -39,7 +39,7 @@ func (c cluster) CheckQuorum(ctx context.Context, r replica.Reconfiguration) err
 	}
 	now := c.MemberTable().Config
 	return quorum.Checker{
-		Ping: c.witness.Ping, ElectionTimeout: c.ElectionTimeout(), Name: c.NameOf,
+		Ping: c.service.Ping, ElectionTimeout: c.ElectionTimeout(), Name: c.NameOf,
 		Progress: func(ctx context.Context) ([]core.Progress, error) {
 			_, all, err := c.Progress(ctx)
 			return all, err
@@ -50,7 +50,7 @@ func (c cluster) CheckQuorum(ctx context.Context, r replica.Reconfiguration) err
 func (c cluster) Reconfigure(
 	ctx context.Context, r replica.Reconfiguration, force bool,
 ) (any, error) {
-	return c.witness.ChangeMembers(ctx, r, force, c.Engine.Reconfigure)
+	return c.service.Witness.ChangeMembers(ctx, r, force, c.Engine.Reconfigure)
 }
 
 func (c cluster) Within(ctx context.Context) (context.Context, context.CancelFunc) {

@@ -14,7 +14,6 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/cluster/membership"
-	"github.com/kvorum/kvorum/internal/feature/witness"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/integrity"
 	"github.com/kvorum/kvorum/internal/member/local"
@@ -36,9 +35,16 @@ const leaveRetryInterval = 300 * time.Millisecond
 
 // Service changes the membership. Its methods are safe for concurrent use.
 type Service struct {
-	Local   *local.Member
-	Auth    *request.Guard
-	Witness *witness.Manager
+	Local *local.Member
+	Auth  *request.Guard
+	// Witness also pings the voters, so every member has one. Its default can reach no witness.
+	Witness *witnessctl.Controller
+	// WitnessChanges, if set, serves ChangeWitness.
+	WitnessChanges func(
+		context.Context, *memberspb.WitnessChangeRequest,
+	) (*memberspb.WitnessChangeResponse, error)
+	// RejectsChanges makes all requests to change the members or the witness fail with ErrManaged.
+	RejectsChanges bool
 	// Gone is member.Hooks.Gone.
 	Gone func(context.Context) (func(name string) bool, error)
 	// Manager is set by OpenManager. It performs no authorization.
@@ -49,7 +55,8 @@ type Service struct {
 
 // OpenManager connects a Manager that has its rules to this member.
 func (s *Service) OpenManager(m membership.Manager) {
-	m.Cluster = cluster{s.Local, s.Witness.Controller}
+	s.Witness = witnessctl.New(s.WitnessConfig())
+	m.Cluster = cluster{s.Local, s}
 	m.BeforeRemoval, m.Logger = s.redirectClients, s.Local.Logger
 	m.Promoted = func() { s.Local.Observer.Promoted(nil) }
 	m.FollowsEtcd = func() bool { return s.Local.Etcd() != nil }
@@ -84,7 +91,7 @@ func (s *Service) MemberList(
 		return nil, err
 	}
 	return &pb.MemberListResponse{
-		Header: s.memberHeader(), Members: memberMessages(s.Local.MemberTable()),
+		Header: s.MemberHeader(), Members: memberMessages(s.Local.MemberTable()),
 	}, nil
 }
 
@@ -93,7 +100,7 @@ func (s *Service) MemberList(
 func (s *Service) MemberAdd(
 	ctx context.Context, req *pb.MemberAddRequest,
 ) (_ *pb.MemberAddResponse, err error) {
-	end, err := s.beginMemberChange(ctx, "MemberAdd",
+	end, err := s.BeginMemberChange(ctx, "MemberAdd",
 		"name", memberspb.AddedName(req), "peer_urls", req.PeerURLs, "learner", req.IsLearner)
 	if err != nil {
 		return nil, err
@@ -108,7 +115,7 @@ func (s *Service) MemberAdd(
 		return nil, err
 	}
 	return &pb.MemberAddResponse{
-		Header: s.memberHeader(), Member: memberMessage(added), Members: memberMessages(table),
+		Header: s.MemberHeader(), Member: memberMessage(added), Members: memberMessages(table),
 	}, nil
 }
 
@@ -116,7 +123,7 @@ func (s *Service) MemberAdd(
 func (s *Service) MemberRemove(
 	ctx context.Context, req *pb.MemberRemoveRequest,
 ) (_ *pb.MemberRemoveResponse, err error) {
-	end, err := s.beginMemberChange(ctx, "MemberRemove", "member", group.MemberID(req.ID))
+	end, err := s.BeginMemberChange(ctx, "MemberRemove", "member", group.MemberID(req.ID))
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +133,7 @@ func (s *Service) MemberRemove(
 		return nil, err
 	}
 	return &pb.MemberRemoveResponse{
-		Header: s.memberHeader(), Members: memberMessages(table),
+		Header: s.MemberHeader(), Members: memberMessages(table),
 	}, nil
 }
 
@@ -134,7 +141,7 @@ func (s *Service) MemberRemove(
 func (s *Service) MemberUpdate(
 	ctx context.Context, req *pb.MemberUpdateRequest,
 ) (_ *pb.MemberUpdateResponse, err error) {
-	end, err := s.beginMemberChange(ctx, "MemberUpdate",
+	end, err := s.BeginMemberChange(ctx, "MemberUpdate",
 		"member", group.MemberID(req.ID), "peer_urls", req.PeerURLs)
 	if err != nil {
 		return nil, err
@@ -145,7 +152,7 @@ func (s *Service) MemberUpdate(
 		return nil, err
 	}
 	return &pb.MemberUpdateResponse{
-		Header: s.memberHeader(), Members: memberMessages(table),
+		Header: s.MemberHeader(), Members: memberMessages(table),
 	}, nil
 }
 
@@ -153,7 +160,7 @@ func (s *Service) MemberUpdate(
 func (s *Service) MemberPromote(
 	ctx context.Context, req *pb.MemberPromoteRequest,
 ) (_ *pb.MemberPromoteResponse, err error) {
-	end, err := s.beginMemberChange(ctx, "MemberPromote", "member", group.MemberID(req.ID))
+	end, err := s.BeginMemberChange(ctx, "MemberPromote", "member", group.MemberID(req.ID))
 	var table store.MemberTable
 	if err == nil {
 		defer end(&err)
@@ -169,7 +176,7 @@ func (s *Service) MemberPromote(
 		return nil, err
 	}
 	return &pb.MemberPromoteResponse{
-		Header: s.memberHeader(), Members: memberMessages(table),
+		Header: s.MemberHeader(), Members: memberMessages(table),
 	}, nil
 }
 
@@ -177,7 +184,7 @@ func (s *Service) MemberPromote(
 func (s *Service) MemberReplace(
 	ctx context.Context, old group.MemberID, peerURLs []string, name string,
 ) (_ store.Member, _ store.MemberTable, err error) {
-	end, err := s.beginMemberChange(ctx, "MemberReplace",
+	end, err := s.BeginMemberChange(ctx, "MemberReplace",
 		"member", old, "name", name, "peer_urls", peerURLs)
 	if err != nil {
 		return store.Member{}, store.MemberTable{}, err
@@ -191,7 +198,7 @@ func (s *Service) MemberReplace(
 func (s *Service) ChangeMembers(
 	ctx context.Context, c membership.Change,
 ) (_ store.MemberTable, err error) {
-	end, err := s.beginMemberChange(ctx, "ChangeMembers", "change", describeChange(c))
+	end, err := s.BeginMemberChange(ctx, "ChangeMembers", "change", describeChange(c))
 	if err != nil {
 		return store.MemberTable{}, err
 	}
@@ -206,33 +213,6 @@ func (s *Service) ChangeMembers(
 	}
 	c.Force = c.Force || manager.ForceReconfig
 	return manager.Change(ctx, c)
-}
-
-// ChangeWitness adds, replaces or removes the witness. It requires the root role.
-func (s *Service) ChangeWitness(
-	ctx context.Context, req *memberspb.WitnessChangeRequest,
-) (_ *memberspb.WitnessChangeResponse, err error) {
-	// Parse first, so that a location with credentials is not written to the audit log.
-	action, location, invalid := s.Witness.ParseChange(req)
-	end, err := s.beginMemberChange(ctx, "ChangeWitness", "action", req.Action.String(),
-		"location", location)
-	if err != nil {
-		return nil, err
-	}
-	defer end(&err)
-	switch {
-	case s.Local.Etcd() != nil:
-		return nil, engine.AfterCutover("a witness")
-	case invalid != nil:
-		return nil, fmt.Errorf("%w: %w", witnessctl.ErrRejected, invalid)
-	}
-	next, err := s.Witness.Change(ctx, action, location)
-	if err != nil {
-		return nil, err
-	}
-	return &memberspb.WitnessChangeResponse{
-		Header: s.memberHeader(), Id: uint64(next.ID), PreviousLocation: next.Previous,
-	}, nil
 }
 
 // Leave removes this member from its cluster and returns when stopped is closed. It retries while
@@ -256,20 +236,19 @@ func (s *Service) Leave(ctx context.Context, stopped <-chan struct{}) error {
 	}
 }
 
-// beginMemberChange is Guard.BeginAdmin for an operation that changes the members or the witness.
-func (s *Service) beginMemberChange(
+// BeginMemberChange is Guard.BeginAdmin for an operation that changes the members or the witness.
+func (s *Service) BeginMemberChange(
 	ctx context.Context, operation string, arguments ...any,
 ) (end func(*error), err error) {
-	if end, err = s.Auth.BeginAdmin(ctx, operation, arguments...); err == nil &&
-		s.Local.IsLogical() {
+	if end, err = s.Auth.BeginAdmin(ctx, operation, arguments...); err == nil && s.RejectsChanges {
 		err = ErrManaged
 		end(&err)
 	}
 	return end, err
 }
 
-// memberHeader returns a header without a revision, as etcd does for membership RPCs.
-func (s *Service) memberHeader() *pb.ResponseHeader {
+// MemberHeader returns a header without a revision, as etcd does for membership RPCs.
+func (s *Service) MemberHeader() *pb.ResponseHeader {
 	return s.Local.FillHeader(&pb.ResponseHeader{})
 }
 

@@ -43,13 +43,13 @@ func (s *Service) AnnounceStop(ctx context.Context) []health.Obstacle {
 // also tested before a stop, after which the quorum may depend on it.
 func (s *Service) gatherFacts(ctx context.Context, beforeStop bool) health.Facts {
 	var witnessErr error
-	if beforeStop {
+	if beforeStop && s.Witness != nil {
 		witnessErr = s.Witness.Verify()
 	}
 	ctx, cancel := context.WithTimeout(ctx, peerrpc.ReportTimeout)
 	defer cancel()
 	_, facts := s.survey(ctx, beforeStop)
-	if witnessErr != nil && s.Local.IsLogical() {
+	if witnessErr != nil && s.Local.Policy.HidesMachine {
 		witnessErr = errors.New(Withheld)
 	}
 	if witnessErr != nil {

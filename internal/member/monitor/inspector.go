@@ -63,16 +63,17 @@ func (in *Inspector) Describe() health.Member {
 		ID: in.Local.ID().String(), Name: in.Local.Name(), Running: true, Disk: in.Local.Disk(),
 		Version: in.Version,
 		Learner: !listed || row.IsLearner, Joining: !listed || row.IsLearner && row.AutoPromote,
-		Leads: st.Role == replica.Leader, HasLeader: st.Leader != 0, Logical: in.Local.IsLogical(),
+		Leads: st.Role == replica.Leader, HasLeader: st.Leader != 0,
+		Logical:   in.Local.Policy.SharesMachine,
 		Receiving: in.Meter.Receiving.Load() != 0, Joint: table.Config.IsJoint(),
-		Conflicts: in.Histories.Conflicts(table), Witness: in.Witness.View(),
-		Audited: new(in.Audit != nil), Archive: in.Archiver.View(),
+		Conflicts: in.Histories.Conflicts(table), Audited: new(in.Audit != nil),
 		Figures: health.Figures{
 			APIVersion: local.APIVersion, Term: uint64(st.Term), Index: uint64(st.Committed),
 			Applied: uint64(st.Applied), Revision: in.Local.Revision(),
 			SizeBytes: in.Store.SizeBytes(), Features: in.features(),
 		},
 	}
+	in.describe(&m)
 	m.Scrubbed, m.Zone = in.Integrity.Scrubbed(), in.Machine.Zone
 	m.CommitStalled = in.Meter.commits.isStalled(uint64(st.Committed))
 	m.Observe(in.observeStalls()...)
@@ -125,7 +126,10 @@ func (in *Inspector) observeStalls() []health.Observation {
 func (in *Inspector) TestBeforeStop(ctx context.Context) health.Member {
 	within, cancel := context.WithTimeout(ctx, peerrpc.ReportTimeout/2)
 	defer cancel()
-	err := in.Witness.VerifyRecord(within)
+	var err error
+	if in.Witness != nil {
+		err = in.Witness.VerifyRecord(within)
+	}
 	m := in.SelfTest(ctx)
 	if err != nil {
 		m.Observe(health.Observation{Code: health.WitnessUnusable, Detail: err.Error()})

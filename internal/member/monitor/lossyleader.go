@@ -74,8 +74,8 @@ func (n *Network) checkLeader(leads bool) {
 
 func (n *Network) transferIfLossy(ctx context.Context) {
 	findLinks := n.Survey
-	if n.Local.IsLogical() {
-		findLinks = n.RootSurvey
+	if n.SharedSurvey != nil {
+		findLinks = n.SharedSurvey
 	}
 	before := n.Local.Leadership()
 	links := findLinks(ctx)

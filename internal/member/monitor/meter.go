@@ -4,8 +4,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/feature/backup"
-	"github.com/kvorum/kvorum/internal/feature/shares"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
@@ -91,7 +89,7 @@ type Measurements struct {
 	MigrationPhase string
 	AuthEnabled    bool
 	Quotas         []store.Quota
-	Resources      []shares.Resource
+	Resources      []Resource
 	// AutopilotActions counts autopilot's actions in the cluster. BlockedRepairs counts the members
 	// that autopilot cannot replace now.
 	AutopilotActions map[command.ActionKind]uint64
@@ -99,7 +97,7 @@ type Measurements struct {
 	// HistoryConflicts is the number of peers that have another history.
 	HistoryConflicts int
 	// Archive is nil if no archive is configured.
-	Archive *backup.Status
+	Archive *BackupStatus
 	// Witness is nil if the cluster neither has nor requests a witness.
 	Witness *witnessctl.Status
 	Alarms  []Alarm
@@ -130,7 +128,7 @@ func (s *Meter) Measure() Measurements {
 		Readers: s.Store.Readers(), Installing: s.Installing.Load(),
 		ReceivingFrom: group.MemberID(s.Receiving.Load()),
 	}
-	m.Watches, m.Archive = s.WatchCounts(), s.Archiver.Status()
+	m.Watches = s.WatchCounts()
 	leases := s.LeaseCounts()
 	m.LeasesGranted, m.LeasesRevoked = leases.Granted, leases.Revoked
 	m.LeasesRenewed, m.LeasesExpired = leases.Renewed, leases.Expired
@@ -138,16 +136,14 @@ func (s *Meter) Measure() Measurements {
 	m.Txns, m.Failed = s.RequestCounts()
 	m.AuthRevision, m.FeatureLevel = s.Store.Auth().Revision(), s.Local.FeatureLevel()
 	m.AuthEnabled, m.Quotas = s.Local.AuthEnabled(), s.Store.Quotas()
-	m.Resources = s.Shares.Resources()
 	if v, decided := s.Store.ClusterVersion(); decided {
 		m.ClusterVersion = v.MajorMinor().String()
 	}
 	for _, a := range s.Local.ActiveAlarms() {
 		m.Alarms = append(m.Alarms, Alarm{group.MemberID(a.MemberID), a.Alarm.String()})
 	}
-	m.Peers, m.MigrationPhase = s.Local.PeerStatuses(), s.Migration.Phase()
-	m.Witness = s.Witness.Status()
+	m.Peers = s.Local.PeerStatuses()
 	m.HistoryConflicts = len(s.Histories.Conflicts(s.Local.MemberTable()))
-	m.AutopilotActions, m.BlockedRepairs = s.Autopilot.Counts()
+	s.Features.measure(&m)
 	return m
 }

@@ -39,8 +39,8 @@ type Network struct {
 	Prober  netutil.Prober
 	// Enabled starts the periodic pings and probes.
 	Enabled bool
-	// RootSurvey calls Survey on the root's member. Only a logical cluster needs it.
-	RootSurvey func(context.Context) LossyLinks
+	// SharedSurvey, if set, replaces Survey with that of the member that probes the same links.
+	SharedSurvey func(context.Context) LossyLinks
 
 	tasks  *supervisor.Supervisor
 	leader leaderCheck
@@ -140,8 +140,7 @@ func (n *Network) sample(ctx context.Context, m store.Member, peer *peerState) {
 		// etcd has no pings, but its streams have heartbeats.
 		responded: responded || (n.Local.Etcd() != nil && status.Active()),
 	}
-	// A logical cluster uses the machines and the peer ports of the root.
-	if !n.Local.IsLogical() && l.needsProbe(s.connection, time.Now()) {
+	if !n.Local.Policy.SharesMachine && l.needsProbe(s.connection, time.Now()) {
 		s.probe = n.Prober.Probe(ctx, m.PeerURLs...)
 		s.probed = time.Now()
 		before := l.problem

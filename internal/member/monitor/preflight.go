@@ -18,7 +18,7 @@ import (
 const (
 	// preflightReport is the kind of report that holds the error of Service.Preflight, or "".
 	preflightReport = "preflight"
-	// backupReport is the same for Service.CheckBackup.
+	// backupReport is the same for Backup.Check.
 	backupReport = "backup-check"
 	// preflightWait limits the wait for the checks. They continue, so a retry can get their result.
 	preflightWait = 20 * time.Second
@@ -60,9 +60,12 @@ func (s *Service) reportPreflight([]byte) (any, error) {
 
 func (s *Service) reportBackup([]byte) (any, error) {
 	run := s.backupCheck.start(func() error {
+		if s.Backup == nil {
+			return nil
+		}
 		ctx, cancel := context.WithTimeout(context.Background(), preflightWait)
 		defer cancel()
-		if err := s.CheckBackup(ctx); err != nil {
+		if err := s.Backup.Check(ctx); err != nil {
 			return fmt.Errorf("a test failed: %w", err)
 		}
 		return nil

@@ -30,7 +30,7 @@ const (
 
 // checkLimits compares the memory and the file descriptors in use with their limits.
 func (in *Inspector) checkLimits() {
-	if in.Local.IsLogical() {
+	if in.Local.Policy.SharesMachine {
 		return
 	}
 	var found []health.Observation
@@ -76,7 +76,7 @@ func (in *Inspector) watchResources() func(context.Context) {
 	return func(context.Context) {
 		in.checkDisk()
 		found := t.sampleAuditLog()
-		if !in.Local.IsLogical() {
+		if !in.Local.Policy.SharesMachine {
 			found = append(append(found, t.sampleLatencies()...), t.sampleElections()...)
 		}
 		in.selfTest.mu.Lock()

@@ -68,7 +68,7 @@ func (in *Inspector) SelfTest(ctx context.Context) health.Member {
 	m := in.Describe()
 	m.Confirmed, m.Stopping = passed, in.selfTest.stopping.Load()
 	if m.Safeguards = maps.Clone(in.Safeguards); m.Safeguards != nil {
-		m.Safeguards["archive"] = in.Archiver.Identity()
+		m.Safeguards["archive"] = in.archiveIdentity()
 		if in.Machine.TLSSafeguards != nil {
 			maps.Copy(m.Safeguards, in.Machine.TLSSafeguards())
 		}
@@ -133,9 +133,8 @@ func (in *Inspector) checkDisk() {
 	if datadir.IsFull(in.FS, in.DataDir) || setup != nil && datadir.IsFull(in.FS, setup.LogDir) {
 		found = append(found, health.Observation{Code: health.DiskFull})
 	}
-	// Only the root reports low space. The database can grow to its quota, and a snapshot from
-	// the leader takes the same amount again.
-	if usage, err := disk.Usage(in.FS, in.DataDir); err == nil && !in.Local.IsLogical() {
+	// The database can grow to its quota, and a snapshot from the leader takes as much again.
+	if usage, err := disk.Usage(in.FS, in.DataDir); err == nil && !in.Local.Policy.SharesMachine {
 		need := cmp.Or(2*max(in.Quota(), 0), minFreeBytes) - in.Store.PhysicalBytes()
 		if free := int64(usage.AvailBytes); free < need {
 			found = append(found, health.Observation{Code: health.DiskLow, Detail: fmt.Sprintf(

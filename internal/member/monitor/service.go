@@ -29,15 +29,11 @@ type Service struct {
 	Auth      *request.Guard
 	Reports   *peerrpc.Reports
 	Traffic   *traffic.History
-	// Hosted is member.Hosted.Positions, or nil.
-	Hosted func() map[uint64]bootstrap.ClusterPosition
 	// InitialRevision and InitialHash return those fields of bootstrap.LogPosition.
 	InitialRevision func() int64
 	InitialHash     func() uint64
 	// Preflight returns an error if this member's machine would not start again.
 	Preflight func() error
-	// CheckBackup is backup.Archiver.Check.
-	CheckBackup func(context.Context) error
 
 	preflight    sharedCheck
 	backupCheck  sharedCheck
@@ -84,7 +80,7 @@ func (s *Service) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRe
 	}
 	memberspb.SetFeatures(resp, s.features())
 	s.addHistoryStatus(resp)
-	if m, ok := s.Migration.Status(); ok {
+	if m, ok := s.MigrationStatus(); ok {
 		memberspb.SetMigration(resp, m)
 	}
 	if err := s.extendStatus(ctx, resp); err != nil {
@@ -144,7 +140,7 @@ func (s *Service) extendStatus(ctx context.Context, resp *pb.StatusResponse) err
 	default:
 		kind, id, _ := strings.Cut(string(request), ":")
 		switch request = health.Request(kind + ":"); {
-		case s.Local.IsLogical():
+		case s.Local.Policy.SharesMachine:
 			return nil
 		case request == health.RequestPreflight:
 			e.Member = s.runCheck(ctx, id, preflightReport, health.RestartFails)
@@ -190,17 +186,14 @@ func (s *Service) snapshotTransfers() (all []memberspb.SnapshotTransfer) {
 // LogPosition reports how recent this member's data is. It needs no quorum.
 func (s *Service) LogPosition() bootstrap.LogPosition {
 	log, table := s.Local.LogStatus(), s.Local.MemberTable()
-	var hosted map[uint64]bootstrap.ClusterPosition
-	if s.Hosted != nil {
-		hosted = s.Hosted()
-	}
 	return bootstrap.LogPosition{
 		Cluster: s.Local.ClusterID(), Member: uint64(s.Local.ID()), Index: uint64(log.Last),
-		Term: uint64(log.LastTerm), Revision: s.Local.Revision(), Clusters: hosted,
+		Term: uint64(log.LastTerm), Revision: s.Local.Revision(), Clusters: s.HostedPositions(),
 		Corrupt: s.Local.IsCorrupt(s.Local.ID()), History: s.Histories.Own(),
 		Damaged: s.Store.Damage().Err != nil, LogDamaged: s.Integrity.LogDamage() != nil,
-		Removed: table.RemovedIDs(), Lineage: table.Lineage, ArchiveAhead: s.Archiver.IsAhead(),
-		Witness: table.Witness, WitnessVotes: table.Config.Witness != 0,
+		Removed: table.RemovedIDs(), Lineage: table.Lineage,
+		ArchiveAhead: s.Backup != nil && s.Backup.IsAhead(),
+		Witness:      table.Witness, WitnessVotes: table.Config.Witness != 0,
 		InitialRevision: s.InitialRevision(), InitialHash: s.InitialHash(), Name: s.Local.Name(),
 	}
 }

@@ -7,10 +7,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/feature/autopilot"
-	"github.com/kvorum/kvorum/internal/feature/backup"
-	"github.com/kvorum/kvorum/internal/feature/shares"
-	"github.com/kvorum/kvorum/internal/feature/witness"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -46,20 +42,14 @@ type Store interface {
 
 // Sources are the parts of a member on which this package reports.
 type Sources struct {
-	Local     *local.Member
-	Store     Store
-	Admission *admission.Cluster
-	Audit     *audit.Auditor   // nil if there is no audit log
-	Archiver  *backup.Archiver // nil if no archive is configured
-	Autopilot *autopilot.Pilot
-	Histories *handshake.Histories
-	Integrity *integrity.Monitor
-	Witness   *witness.Manager
-	Shares    *shares.Guard // nil without --kubernetes-shares
-	Migration interface {
-		Phase() string
-		Status() (memberspb.Migration, bool)
-	}
+	Features
+
+	Local         *local.Member
+	Store         Store
+	Admission     *admission.Cluster
+	Audit         *audit.Auditor // nil if there is no audit log
+	Histories     *handshake.Histories
+	Integrity     *integrity.Monitor
 	Quota         func() int64
 	LeaseCounts   func() lessor.Counts
 	WatchCounts   func() watch.Counts
@@ -71,11 +61,6 @@ type Sources struct {
 	DataDir, Version             string
 	ForceNewCluster, HoldUpgrade bool
 	LeaderPriority               uint32
-}
-
-// KubernetesResources returns the space of each Kubernetes resource, and the storage quota.
-func (s *Sources) KubernetesResources() (_ []shares.Resource, quotaBytes int64) {
-	return s.Shares.Resources(), s.Quota()
 }
 
 // features returns the cluster's feature level and this member's support for higher ones.
@@ -94,15 +79,15 @@ func (s *Sources) disconnected() (ids []uint64) {
 	return ids
 }
 
-// logicalSampleInterval replaces pingInterval in a logical cluster. A machine can have hundreds of
-// them, and the root's member samples the same disk and network.
-const logicalSampleInterval = time.Minute
+// sharedSampleInterval replaces pingInterval with local.Policy.SharesMachine. A machine can have
+// hundreds of such members.
+const sharedSampleInterval = time.Minute
 
 // goSampling runs a periodic measurement of the machine.
 func (s *Sources) goSampling(tasks *supervisor.Supervisor, task supervisor.Task) {
 	var last time.Time
 	tasks.GoEvery(pingInterval, func(ctx context.Context) {
-		if !s.Local.IsLogical() || time.Since(last) >= logicalSampleInterval {
+		if !s.Local.Policy.SharesMachine || time.Since(last) >= sharedSampleInterval {
 			last = time.Now()
 			task(ctx)
 		}

@@ -26,7 +26,7 @@ func (s *Service) isAdmin(ctx context.Context) bool {
 
 // forClients returns the facts that the member's own clients may see.
 func (s *Service) forClients(m health.Member) health.Member {
-	if !s.Local.IsLogical() {
+	if !s.Local.Policy.HidesMachine {
 		return m
 	}
 	for i := range m.Observed {
@@ -43,7 +43,7 @@ func (s *Service) forClients(m health.Member) health.Member {
 
 // hideMachine removes from a view what a tenant may not see.
 func (s *Service) hideMachine(v MemberView) MemberView {
-	if s.Local.IsLogical() {
+	if s.Local.Policy.HidesMachine {
 		v.DataDir, v.Disk.FreeBytes, v.Disk.TotalBytes = "", 0, 0
 		if v.Archive != nil && v.Archive.Problem != "" {
 			v.Archive.Problem = Withheld

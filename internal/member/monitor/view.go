@@ -14,7 +14,6 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/feature/autopilot"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/member/local"
@@ -159,7 +158,7 @@ type ClusterView struct {
 	// Witness is the leader's view of the witness if it is known, or nil if there is no witness.
 	Witness *memberspb.Witness `json:"witness,omitempty"`
 	// Autopilot is nil if autopilot is off on this member and has never acted in the cluster.
-	Autopilot *autopilot.View `json:"autopilot,omitempty"`
+	Autopilot *AutopilotView `json:"autopilot,omitempty"`
 	// LogicalClusters is set if the cluster has ever had a logical cluster.
 	LogicalClusters bool `json:"logical_clusters,omitempty"`
 	// RejectingQuotas holds the prefixes of the quotas that are rejecting writes.
@@ -194,7 +193,7 @@ func (s *Service) View(ctx context.Context) ClusterView {
 	if st.Leader != 0 {
 		view.Leader = st.Leader.String()
 	}
-	view.Autopilot, view.LogicalClusters = s.Autopilot.View(), s.Store.Catalog().Version > 0
+	view.Autopilot, view.LogicalClusters = s.AutopilotView(), s.Store.Catalog().Version > 0
 	for _, q := range s.Store.Quotas() {
 		if q.Rejecting() {
 			view.RejectingQuotas = append(view.RejectingQuotas, []byte(q.Prefix))

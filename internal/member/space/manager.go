@@ -83,7 +83,9 @@ type Manager struct {
 	// Limits may change. A change must be followed by a signal on Changed.
 	Limits  func() Limits
 	Changed <-chan struct{}
-	Propose func(context.Context, *pb.InternalRaftRequest) error
+	// QuotaSetting, if set, replaces the flag's name in the advice to raise the quota.
+	QuotaSetting string
+	Propose      func(context.Context, *pb.InternalRaftRequest) error
 
 	noSpaceMu sync.Mutex // held while the NOSPACE alarm is being raised
 	// quotaWarned is the Unix time of the last warning that a prefix quota rejects writes.
@@ -124,10 +126,7 @@ func (m *Manager) RaiseNoSpace(ctx context.Context) {
 		return
 	}
 	defer m.noSpaceMu.Unlock()
-	setting := "--quota-backend-bytes"
-	if m.Local.IsLogical() {
-		setting = "the quota with \"kvorum cluster update\""
-	}
+	setting := cmp.Or(m.QuotaSetting, "--quota-backend-bytes")
 	m.Local.Logger.Warn("database quota exceeded; writes are rejected until the NOSPACE alarm is "+
 		"disarmed. Delete keys or raise "+setting+", compact the history, then disarm the alarm",
 		"size-bytes", m.Store.SizeBytes(), "quota-bytes", m.Quota())

@@ -47,10 +47,13 @@ func (c *Coordinator) RaiseClusterVersion(ctx context.Context) {
 		}
 		have, decided = c.Store.ClusterVersion()
 	}
-	if c.Migration.Keeps(have) {
-		return
+	var pin store.Version
+	if c.Migration != nil {
+		if c.Migration.Keeps(have) {
+			return
+		}
+		pin = c.Migration.VersionToPin()
 	}
-	pin := c.Migration.VersionToPin()
 	if pin == (store.Version{}) && have.Compare(c.Supported.MajorMinor()) >= 0 {
 		return // no response of a peer could raise it
 	}

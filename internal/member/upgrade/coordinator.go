@@ -34,9 +34,10 @@ type Migration interface {
 
 // Coordinator raises the versions. Its methods are safe for concurrent use.
 type Coordinator struct {
-	Local     *local.Member
-	Requests  *request.Pipeline
-	Store     Store
+	Local    *local.Member
+	Requests *request.Pipeline
+	Store    Store
+	// Migration may be nil.
 	Migration Migration
 	// Peers queries the other members, for at most monitor.ViewTimeout.
 	Peers func(context.Context) []monitor.MemberView
@@ -58,7 +59,9 @@ func (c *Coordinator) monitorVersions(ctx context.Context) {
 	for {
 		c.RaiseClusterVersion(ctx)
 		c.RaiseFeatureLevel(ctx)
-		c.Migration.Settle(ctx)
+		if c.Migration != nil {
+			c.Migration.Settle(ctx)
+		}
 		if !wait.For(ctx, Interval) {
 			return
 		}

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/feature/autopilot"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/member"
@@ -33,7 +32,7 @@ const removedExitDelay = 2 * time.Minute
 func runMembers(ctx context.Context, cfg node.Config, opened chan<- *node.Node) error {
 	var last lifecycle.Failure
 	if reason := os.Getenv(damageVariable); reason != "" && cfg.Server.Autopilot {
-		last.Err = fmt.Errorf("%w: %s", autopilot.ErrNeedsRepair, reason)
+		last.Err = fmt.Errorf("%w: %s", member.ErrNeedsRepair, reason)
 		_ = os.Unsetenv(damageVariable)
 	}
 	up, err := agent.Attach(cfg.Server.Name)

@@ -55,7 +55,7 @@ func manageMemory(
 	s := &cfg.Server
 	source := newBudgetSource(flags, s.MaxRequestBytes, s.Logger)
 	s.MemoryBudgetBytes = source.first()
-	s.MemoryForMigration = migration.Memory{
+	cfg.MigrationMemory = migration.Memory{
 		LimitBytes:  cmp.Or(source.limit, budget.MachineMemory(os.DirFS("/"))),
 		BudgetBytes: flags.MemoryBudget(), MaxRequestBytes: s.MaxRequestBytes,
 	}

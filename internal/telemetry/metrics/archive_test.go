@@ -8,7 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/kvorum/kvorum/internal/feature/backup"
+	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -19,7 +19,7 @@ var archived = []string{
 }
 
 // archiveNumbers returns the archive metrics by name.
-func archiveNumbers(t *testing.T, a *backup.Status) map[string]float64 {
+func archiveNumbers(t *testing.T, a *monitor.BackupStatus) map[string]float64 {
 	t.Helper()
 	r := prometheus.NewRegistry()
 	r.MustRegister(collector(func(out chan<- prometheus.Metric) {
@@ -41,7 +41,7 @@ func TestArchiveIsMeasured(t *testing.T) {
 		t.Errorf("without an archive: %v", got)
 	}
 	now := archive.Mark{Index: 1, Time: time.Now()}
-	got := archiveNumbers(t, &backup.Status{
+	got := archiveNumbers(t, &monitor.BackupStatus{
 		Status: archive.Status{Archived: now, Base: now, Tried: archive.Tried{On: now.Time}},
 	})
 	if names := slices.Sorted(maps.Keys(got)); !slices.Equal(names, slices.Sorted(
@@ -54,7 +54,7 @@ func TestArchiveIsMeasured(t *testing.T) {
 // restore test age counts from Untried until a test has passed.
 func TestNothingToRestore(t *testing.T) {
 	now := archive.Mark{Index: 1, Time: time.Now()}
-	got := archiveNumbers(t, &backup.Status{
+	got := archiveNumbers(t, &monitor.BackupStatus{
 		Status: archive.Status{Archived: now, Untried: now.Time.Add(-time.Hour)},
 	})
 	_, hasAge := got["kvorum_archive_age_seconds"]

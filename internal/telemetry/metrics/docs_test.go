@@ -12,8 +12,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
-	"github.com/kvorum/kvorum/internal/feature/backup"
-	"github.com/kvorum/kvorum/internal/feature/shares"
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/member/monitor"
@@ -41,11 +39,11 @@ func referenceRows(t *testing.T) map[string]string {
 		c.collectServer(s, n)
 		c.collectPeers(s, n)
 		now := archive.Mark{Index: 1, Time: time.Now()}
-		collectArchive(s, &backup.Status{
+		collectArchive(s, &monitor.BackupStatus{
 			Status: archive.Status{Archived: now, Base: now, Untried: now.Time},
 		})
 		collectWitness(s, &witnessctl.Status{})
-		s.resources([]shares.Resource{{}})
+		s.resources([]monitor.Resource{{}})
 		s.expiries("peer", map[string]time.Time{"leaf": {}})
 		s.findings(health.Findings{{}}, "")
 		s.logicalMembers(map[string]*clusterspb.LogicalMember{"a": {}})

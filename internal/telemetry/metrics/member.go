@@ -3,7 +3,6 @@ package metrics
 import (
 	"time"
 
-	"github.com/kvorum/kvorum/internal/feature/backup"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/member/monitor"
@@ -188,7 +187,7 @@ func (c *memberCollector) collectPeers(s sender, n monitor.Measurements) {
 }
 
 // collectArchive emits the continuous backup metrics, if an archive is configured.
-func collectArchive(s sender, a *backup.Status) {
+func collectArchive(s sender, a *monitor.BackupStatus) {
 	if a == nil {
 		return
 	}

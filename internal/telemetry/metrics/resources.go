@@ -1,14 +1,14 @@
 package metrics
 
-import "github.com/kvorum/kvorum/internal/feature/shares"
+import "github.com/kvorum/kvorum/internal/member/monitor"
 
 // maxResources limits the Kubernetes resources that have metrics.
 const maxResources = 20
 
 // resources sends the space of the largest Kubernetes resources. It leaves out their key prefixes,
 // which can name tenants, and therefore adds up the resources that have the same name.
-func (s sender) resources(all []shares.Resource) {
-	sums := map[string]shares.Resource{}
+func (s sender) resources(all []monitor.Resource) {
+	sums := map[string]monitor.Resource{}
 	for _, r := range all[:min(len(all), maxResources)] {
 		sum := sums[r.Name]
 		sum.Bytes += r.Bytes

@@ -86,8 +86,8 @@ func TestConfigsDoNotReachTheServer(t *testing.T) {
 		t.Fatal("the search does not find the server of node.Node")
 	}
 	for _, route := range g.routes(configs, isServer) {
-		t.Errorf("every user of a configuration would compile the server's generics: %s: use "+
-			"member.Handle, or turn the method into a function", route)
+		t.Errorf("every user of a configuration would compile the server's generics: %s: pass "+
+			"it as an argument, or turn the method into a function", route)
 	}
 }
 

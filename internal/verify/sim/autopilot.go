@@ -6,6 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/feature/autopilot"
 	"github.com/kvorum/kvorum/internal/kv/command"
@@ -94,7 +95,7 @@ func (p pilot) replace(m *member, s *store.Store) {
 	for _, id := range w.spares(1) {
 		old.PeerURLs = []string{"http://" + id.String() + ":2380"}
 		_, planned, err := c.Plan([]store.Member{old},
-			autopilot.Request{Name: old.Name, Empty: true, FreeBytes: -1}, id)
+			bootstrap.RepairRequest{Name: old.Name, Empty: true, FreeBytes: -1}, id)
 		if err != nil {
 			w.fail("autopilot does not replace the wiped member %s: %w", old.ID, err)
 			return

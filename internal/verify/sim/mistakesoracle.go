@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/feature/autopilot"
+	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/verify/history"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -220,7 +220,7 @@ func (o *oracle) checkStates() {
 // with the history of other.
 func (o *oracle) checkReplacement(p, other *process) {
 	own, cluster := p.driver.History().History(), other.driver.History().History()
-	if (autopilot.Holdings{History: &own, Intact: true}).Check(&cluster) != nil {
+	if (bootstrap.Holdings{History: &own, Intact: true}).Check(&cluster) != nil {
 		return
 	}
 	// Entries that other has not applied are compared once it has.

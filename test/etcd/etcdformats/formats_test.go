@@ -23,6 +23,7 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/feature/migration/etcdpeer"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 	"github.com/kvorum/kvorum/test/harness"
@@ -359,7 +360,7 @@ func (c *trial) checkpoint(m *harness.Member, removed uint64) {
 	view, err := s.Export()
 	must(t, err)
 	defer view.Close()
-	state := migration.Snapshot(c.ctx, view, c.version, "")
+	state := restore.SnapshotState(c.ctx, view, c.version, "")
 	state.Removed = from.Removed
 	must(t, w.WriteCheckpoint(state))
 	must(t, w.Purge(from.Index))

@@ -81,7 +81,7 @@ func (d Store) Open(
 	fs vfs.FS, voters []group.MemberID, create bool, leases lease.Observer,
 ) (Machine, error) {
 	opts := storeOptions(fs)
-	if opts.Leases = leases; d.Repairable {
+	if d.Repairable {
 		opts.OnDamage = func() {}
 		opts.OnCorruptOpen = func(error, group.Configuration) error { return nil }
 	}
@@ -107,6 +107,7 @@ func (d Store) Open(
 	if err != nil {
 		return nil, err
 	}
+	s.ObserveLeases(leases)
 	return StoreMachine{s, new(func([]group.Entry))}, nil
 }
 

@@ -1,4 +1,4 @@
-package migration
+package restore
 
 import (
 	"context"
@@ -10,18 +10,18 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// Snapshot adapts an export of the store to the input of an etcd snapshot with the given cluster
+// SnapshotState adapts an export of the store to the input of an etcd snapshot with the given cluster
 // and storage versions. Iterating over its revisions fails once ctx is canceled.
-func Snapshot(
+func SnapshotState(
 	ctx context.Context, view *store.Export, clusterVersion, storageVersion string,
 ) etcdsnap.State {
 	pos := view.Position()
 	st := etcdsnap.State{
 		ConsistentIndex: uint64(pos.Index), Term: uint64(pos.Term),
 		ConfState: etcdsnap.ConfState{
-			Voters: numbers(pos.Config.Voters), Learners: numbers(pos.Config.Learners),
-			VotersOutgoing: numbers(pos.Config.VotersOutgoing),
-			LearnersNext:   numbers(pos.Config.LearnersNext), AutoLeave: pos.Config.AutoLeave,
+			Voters: MemberNumbers(pos.Config.Voters), Learners: MemberNumbers(pos.Config.Learners),
+			VotersOutgoing: MemberNumbers(pos.Config.VotersOutgoing),
+			LearnersNext:   MemberNumbers(pos.Config.LearnersNext), AutoLeave: pos.Config.AutoLeave,
 		},
 		StorageVersion: storageVersion, ClusterVersion: clusterVersion,
 	}
@@ -72,10 +72,25 @@ func revisionsOf(
 	}
 }
 
-func numbers(ids []group.MemberID) []uint64 {
+// MemberNumbers converts member IDs to the type that etcd's formats use.
+func MemberNumbers(ids []group.MemberID) []uint64 {
 	var out []uint64
 	for _, id := range ids {
 		out = append(out, uint64(id))
 	}
 	return out
+}
+
+// featuresOf returns the state of an export that etcd has no place for.
+func featuresOf(view *store.Export) etcdsnap.Features {
+	f := etcdsnap.Features{
+		Level: view.FeatureLevel(), Catalog: view.Catalog().Records,
+		Autopilot: view.Autopilot().HasRun(), Revocations: view.Revocations(),
+	}
+	for _, q := range view.Quotas() {
+		f.Quotas = append(f.Quotas, etcdsnap.Quota{
+			ID: q.ID, Prefix: []byte(q.Prefix), MaxKeys: q.MaxKeys, MaxBytes: q.MaxBytes,
+		})
+	}
+	return f
 }

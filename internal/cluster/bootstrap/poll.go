@@ -1,23 +1,25 @@
-package autopilot
+package bootstrap
 
 import (
+	"context"
+	"encoding/json"
+	"net/http"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 const (
-	// Path is the HTTP path on a peer address that receives a Poll and returns a Request.
-	Path = "/autopilot"
+	// PollPath is the HTTP path on a peer address that receives a Poll and returns a RepairRequest.
+	PollPath = "/autopilot"
 	// PollInterval is the interval at which members poll the addresses of unreachable members.
 	PollInterval = 250 * time.Millisecond
 )
 
 // Poll is the message that a running member sends to the address of an unreachable member. The zero
-// value only fetches the Request.
+// value only fetches the RepairRequest.
 type Poll struct {
 	// Cluster, Lineage and ConfigIndex describe the sender's member table.
 	Cluster     uint64      `json:"cluster,omitempty"`
@@ -30,7 +32,7 @@ type Poll struct {
 	// History is the sender's history. It is nil for releases up to 0.2.0.
 	History *history.History `json:"history,omitempty"`
 
-	// Instance is that of the Request to which Grant or Refusal responds.
+	// Instance is that of the RepairRequest to which Grant or Refusal responds.
 	Instance string `json:"instance,omitempty"`
 	Grant    *Grant `json:"grant,omitempty"`
 	Refusal  string `json:"refusal,omitempty"`
@@ -40,12 +42,12 @@ type Poll struct {
 
 // Grant allows a waiting member to join as the learner with the given ID.
 type Grant struct {
-	ID      group.MemberID     `json:"id"`
-	Members []bootstrap.Member `json:"members"`
+	ID      group.MemberID `json:"id"`
+	Members []Member       `json:"members"`
 }
 
-// Request describes a process that has no usable data.
-type Request struct {
+// RepairRequest describes a process that has no usable data.
+type RepairRequest struct {
 	// Instance is a random ID of this wait. It is empty in the response of a running member.
 	Instance string `json:"instance,omitempty"`
 	Name     string `json:"name,omitempty"`
@@ -77,4 +79,25 @@ func KeptName(id group.MemberID, lineage string) string {
 		return id.String()
 	}
 	return id.String() + "-" + lineage
+}
+
+// PollHandler serves PollPath.
+func PollHandler(handle func(Poll) RepairRequest) http.Handler {
+	return JSONHandler(func(_ context.Context, poll Poll) RepairRequest {
+		return handle(poll)
+	})
+}
+
+// JSONHandler serves the requests of PeerClient.Post.
+func JSONHandler[Q, R any](handle func(context.Context, Q) R) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var request Q
+		body := http.MaxBytesReader(w, r.Body, MaxResponseBytes)
+		if err := json.NewDecoder(body).Decode(&request); err != nil {
+			http.Error(w, "invalid request: "+err.Error(), http.StatusBadRequest)
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(handle(r.Context(), request))
+	})
 }

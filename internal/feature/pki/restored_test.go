@@ -1,4 +1,4 @@
-package node
+package pki
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
+	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 )
 
 func TestRestoredRevocationsMustTakeEffect(t *testing.T) {
@@ -33,23 +34,30 @@ func TestRestoredRevocationsMustTakeEffect(t *testing.T) {
 		"no TLS":            {starts: true},
 		"in service":        {ca: ca.File, disk: "d", starts: true},
 	} {
-		cfg := Config{SharedCRLFile: c.shared}
-		cfg.Server.FS, cfg.Server.DataDir = vfs.Default, filepath.Join(t.TempDir(), "data")
-		cfg.ClientTLS.Options.TrustedCAFile, cfg.ClientTLS.Options.CRLFile = c.ca, c.own
-		err := datadir.Make(vfs.Default, cfg.Server.DataDir, func(dir *datadir.Dir) error {
+		dataDir := filepath.Join(t.TempDir(), "data")
+		options := &tlsconfig.Options{TrustedCAFile: c.ca, CRLFile: c.own}
+		settings := Settings{SharedFile: c.shared, Ports: []Port{{Options: options}}}
+		err := datadir.Make(vfs.Default, dataDir, func(dir *datadir.Dir) error {
 			return dir.Write(datadir.Identity{Cluster: 1, Member: 1, Complete: true, Disk: c.disk})
 		})
-		path := restore.RevocationsPath(vfs.Default, cfg.Server.DataDir)
+		path := restore.RevocationsPath(vfs.Default, dataDir)
 		if err = cmp.Or(err, os.MkdirAll(filepath.Dir(path), 0o700)); err != nil {
 			t.Fatal(err)
 		}
-		certtest.Replace(t, path, must(os.ReadFile(lists)))
-		err = cfg.checkRestoredRevocations()
+		text, err := os.ReadFile(lists)
+		if err != nil {
+			t.Fatal(err)
+		}
+		certtest.Replace(t, path, text)
+		err = settings.CheckRestored(vfs.Default, dataDir)
 		if (err == nil) != c.starts || (err != nil && !strings.Contains(err.Error(), path)) {
 			t.Errorf("%s: got %v", name, err)
 		}
-		inSnapshot := must(restore.Revocations(vfs.Default, cfg.Server.DataDir))
-		err = cfg.checkSnapshotRevocations(inSnapshot)
+		inSnapshot, err := restore.Revocations(vfs.Default, dataDir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = settings.CheckSnapshot(inSnapshot)
 		if (err == nil) != c.starts && c.disk == "" {
 			t.Errorf("%s, with --initial-snapshot: got %v", name, err)
 		}

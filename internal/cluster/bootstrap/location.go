@@ -1,4 +1,4 @@
-package autopilot
+package bootstrap
 
 import (
 	"os"
@@ -16,20 +16,20 @@ func Locate(dataDir, logDir string) command.Location {
 	if abs, err := filepath.Abs(dataDir); err == nil {
 		l.DataDir = abs
 	}
-	l.DataMount, l.DataSource = mountPoint(string(mounts), resolve(l.DataDir))
+	l.DataMount, l.DataSource = mountPoint(string(mounts), resolveLinks(l.DataDir))
 	if logDir != "" {
-		l.LogMount, l.LogSource = mountPoint(string(mounts), resolve(logDir))
+		l.LogMount, l.LogSource = mountPoint(string(mounts), resolveLinks(logDir))
 	}
 	return l
 }
 
-// resolve follows the symbolic links in the part of path that exists.
-func resolve(path string) string {
+// resolveLinks follows the symbolic links in the part of path that exists.
+func resolveLinks(path string) string {
 	resolved, err := filepath.EvalSymlinks(path)
 	if err == nil || filepath.Dir(path) == path {
 		return resolved
 	}
-	return filepath.Join(resolve(filepath.Dir(path)), filepath.Base(path))
+	return filepath.Join(resolveLinks(filepath.Dir(path)), filepath.Base(path))
 }
 
 // unescapeMount reverses the escaping of paths in proc_pid_mountinfo(5).
@@ -43,7 +43,7 @@ func mountPoint(mountinfo, path string) (innermost, source string) {
 		if len(fields) < 5 {
 			continue
 		}
-		if at := unescapeMount.Replace(fields[4]); contains(at, path) && len(at) >= len(innermost) {
+		if at := unescapeMount.Replace(fields[4]); IsWithin(at, path) && len(at) >= len(innermost) {
 			innermost = at
 			source = filepath.Join(unescapeMount.Replace(fields[3]), strings.TrimPrefix(path, at))
 		}
@@ -51,7 +51,7 @@ func mountPoint(mountinfo, path string) (innermost, source string) {
 	return innermost, source
 }
 
-// contains reports whether path is dir or is below it.
-func contains(dir, path string) bool {
+// IsWithin reports whether path is dir or is below it.
+func IsWithin(dir, path string) bool {
 	return strings.HasPrefix(path+"/", strings.TrimSuffix(dir, "/")+"/")
 }

@@ -1,0 +1,122 @@
+package backup
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/handshake"
+	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/member/supervisor"
+	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/replica/archive"
+	"github.com/kvorum/kvorum/replica/core"
+	"github.com/kvorum/kvorum/replica/group"
+)
+
+// Attach adds the continuous backup to a member, and returns it. The result is nil if the member
+// has no archive; the methods of a nil Archiver do nothing.
+func Attach(a *member.Assembly) *Archiver {
+	c := a.Config
+	home := datadir.Home(c.FS, c.DataDir)
+	scratch := c.FS.PathJoin(home, datadir.ArchiveScratch)
+	a.Tasks = append(a.Tasks, func(*supervisor.Supervisor) {
+		if err := c.FS.RemoveAll(scratch); err != nil {
+			c.Logger.Warn("failed to remove the temporary directory of a restore test", "error", err)
+		}
+	})
+	if c.Archive == nil {
+		reportFormerArchive(a, home)
+		return nil
+	}
+	archiver := New(configOf(a, home, scratch))
+	a.Monitor.Backup = archiver
+	a.Tasks = append(a.Tasks, archiver.Start)
+	a.Findings = append(a.Findings, archiver.Observe)
+	return archiver
+}
+
+func configOf(a *member.Assembly, home, scratch string) Config {
+	c, limits := a.Config, a.Config.MemoryLimits()
+	to := *c.Archive
+	to.LabelJump = restore.RevisionBump
+	to.Succeeds = func(newest archive.Mark) bool { return mayContinue(a, newest) }
+	if c.SharesMachine { // the root checks the location, and its members agree on the retention
+		home = ""
+	} else {
+		to.Members = func() []string { return memberNames(a) }
+	}
+	return Config{
+		Archive: to, Member: a.Local, State: a.Store, Logger: c.Logger,
+		Cluster: a.Local.ClusterID(), Name: c.Name, Disk: a.Local.Disk(),
+		Following:     func() bool { return a.Local.Etcd() != nil },
+		UniqueCluster: c.HasRandomID, TryInterval: c.ArchiveTryInterval,
+		Home: home, Rehearsal: a.Rehearsal, History: a.Handshaker.Histories.Own,
+		Group: Group{
+			Self:       a.Local.ID(),
+			Voters:     func(ctx context.Context) map[group.MemberID]bool { return voters(ctx, a) },
+			Leadership: func() core.Status { return a.Local.Leadership() }, // no engine yet
+		},
+		ShortOfMemory: a.Admission.IsShortOfMemory,
+		Scratch: store.Options{
+			FS: c.FS, Dir: scratch, Deterministic: c.Store.Deterministic,
+			// A restore test runs beside the member's own index.
+			IndexBytes: limits.IndexBytes / 2, IndexBuildBytes: limits.UsableBytes / 8,
+		},
+	}
+}
+
+func memberNames(a *member.Assembly) (names []string) {
+	for _, m := range a.Local.Members() {
+		names = append(names, m.Name)
+	}
+	return names
+}
+
+// voters implements Group.Voters.
+func voters(ctx context.Context, a *member.Assembly) map[group.MemberID]bool {
+	own, listed := a.Local.MemberTable().Lookup(a.Local.ID())
+	archiving := map[group.MemberID]bool{a.Local.ID(): listed && !own.IsLearner}
+	for _, v := range a.Monitor.PeerViews(ctx) {
+		if id, err := group.ParseMemberID(v.ID); err == nil && v.Error == "" && !v.Learner {
+			archiving[id] = v.Archive != nil
+		}
+	}
+	return archiving
+}
+
+// reportFormerArchive adds a finding for a member that had an archive before its restart. The
+// archive is forgotten only by a member that starts, so that a failed start does not lose it.
+func reportFormerArchive(a *member.Assembly, home string) {
+	var hadArchive atomic.Bool
+	a.Tasks = append(a.Tasks, func(*supervisor.Supervisor) {
+		if former := Forget(a.Config.FS, home, a.Local.Disk()); former != "" {
+			hadArchive.Store(true)
+			a.Config.Logger.Warn("started without --archive; the backup stops unless another voter "+
+				"has it", "previous-archive", former)
+		}
+	})
+	a.Findings = append(a.Findings, func() []health.Observation {
+		if !hadArchive.Load() {
+			return nil
+		}
+		return []health.Observation{{Code: health.BackupDisabled}}
+	})
+}
+
+// mayContinue reports whether this cluster may continue the archive of another cluster; newest is
+// the latest point in that archive. That is allowed only if this cluster was restored from a
+// backup, not if it started empty or was migrated from etcd.
+func mayContinue(a *member.Assembly, newest archive.Mark) bool {
+	have, err := a.Dir.Read()
+	if err != nil || have.Etcd != (datadir.Etcd{}) {
+		return false
+	}
+	if empty, known := handshake.BeganEmpty(have); known {
+		return !empty
+	}
+	// This member joined later. Detect a restore by its revision bump.
+	return a.Local.Revision() > int64(newest.Label)+restore.RevisionBump/2
+}
