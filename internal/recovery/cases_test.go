@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -23,8 +22,8 @@ var traits = map[string]func(*Source){
 	"archive":  func(s *Source) { s.State, s.Name, s.voter = Restorable, ArchiveName, false },
 	"corrupt":  func(s *Source) { s.setCorrupt(errCorruptDatabase) },
 	"nolog":    func(s *Source) { s.setLost("no log") },
-	"alarm":    func(s *Source) { s.setMark(Unknown, errCorruptAlarm) },
-	"removed":  func(s *Source) { s.setMark(Unusable, errors.New("removed")) },
+	"alarm":    func(s *Source) { s.markAlarmed() },
+	"removed":  func(s *Source) { s.markRemoved(s.Name) },
 	"unmounted": func(s *Source) {
 		s.setLost("no log")
 		s.lacksLogDisk = true
@@ -93,7 +92,10 @@ func surveyOf(text string) *Survey {
 	sources, rest, _ := strings.Cut(text, ";")
 	for i, words := range strings.Split(sources, ",") {
 		name := string(rune('a' + i))
-		source := &Source{Name: name, ID: fmt.Sprint(i + 1), Location: "/" + name, voter: true}
+		source := &Source{
+			Report: Report{Name: name, ID: fmt.Sprint(i + 1), Location: "/" + name},
+			facts:  facts{voter: true},
+		}
 		for word := range strings.FieldsSeq(words) {
 			if index, err := strconv.ParseUint(word, 10, 64); err == nil {
 				source.Term, source.Index = 2, index

@@ -220,8 +220,8 @@ func (s *Survey) judgeTarget(source *Source) verdict {
 	case s.logical:
 		// The recovered copy gets a new directory, and the old one is set aside.
 		return proceed
-	case own.State != Unusable, own.mark != nil && own.mark != errCorruptLog:
-		// The member still has its identity and its Raft log, as with every mark but errCorruptLog,
+	case own.State != Unusable, own.condition != sound && own.condition != corruptLog:
+		// The member still has its identity and its Raft log, in every condition but corruptLog,
 		// so its data is replaced in place. That is allowed even if a corrupt database is ahead of
 		// source: Losses reports the newer writes for the operator to confirm, and restore.Survivor
 		// first copies the readable files.

@@ -14,10 +14,10 @@ import (
 func TestDecisionOnTheNewestSource(t *testing.T) {
 	const bump = restore.RevisionBump
 	member := func(term, index uint64, revision int64) *Source {
-		return &Source{State: Stopped, Term: term, Index: index, Revision: revision}
+		return &Source{Report: Report{State: Stopped, Term: term, Index: index, Revision: revision}}
 	}
 	archive := func(term, index uint64, revision int64) *Source {
-		return &Source{State: Restorable, Term: term, Index: index, Revision: revision}
+		return &Source{Report: Report{State: Restorable, Term: term, Index: index, Revision: revision}}
 	}
 	for name, c := range map[string]struct{ older, newer *Source }{
 		"a longer log":                     {member(2, 10, 9), member(2, 11, 1)},
@@ -30,7 +30,7 @@ func TestDecisionOnTheNewestSource(t *testing.T) {
 		"a later term than the archive":    {archive(2, 10, 9), member(3, 10, 9)},
 		"both from after a restore":        {member(2, 10, bump+9), member(2, 11, bump+1)},
 		"many unapplied entries":           {member(2, 10, bump/2), member(2, 11, 0)},
-		"a corrupt member":                 {&Source{State: Unusable, Term: 9}, member(2, 5, 1)},
+		"a corrupt member":                 {&Source{Report: Report{State: Unusable, Term: 9}}, member(2, 5, 1)},
 	} {
 		for _, sources := range [][]*Source{{c.older, c.newer}, {c.newer, c.older}} {
 			if got := (&Survey{Sources: sources}).Newest(); got != c.newer {
@@ -46,8 +46,8 @@ func TestDecisionKeepsCommittedEntries(t *testing.T) {
 	member := func(name string, committed group.Index, epochs ...history.Epoch) *Source {
 		h := &history.History{Epochs: epochs, Committed: committed}
 		return &Source{
-			Name: name, State: Stopped, history: h,
-			Term: uint64(h.Last().Term), Index: uint64(h.Last().Index),
+			Report: Report{Name: name, State: Stopped, Term: uint64(h.Last().Term), Index: uint64(h.Last().Index)},
+			facts:  facts{history: h},
 		}
 	}
 	second := func(last group.Index) history.Epoch {
@@ -57,7 +57,7 @@ func TestDecisionKeepsCommittedEntries(t *testing.T) {
 		return history.Epoch{Term: 3, First: 10, Last: last, ID: 8}
 	}
 	archive := func(term, index uint64) *Source {
-		return &Source{Name: "archive", State: Restorable, Term: term, Index: index}
+		return &Source{Report: Report{Name: "archive", State: Restorable, Term: term, Index: index}}
 	}
 	var (
 		deposed     = member("deposed", 9, second(9), third(10))
@@ -91,15 +91,18 @@ func TestDecisionKeepsCommittedEntries(t *testing.T) {
 
 func TestConflictingSourcesNeedAChoice(t *testing.T) {
 	member := func(name string, term group.Term) *Source {
-		return &Source{Name: name, State: Stopped, Term: uint64(term), history: &history.History{
-			Epochs: []history.Epoch{{Term: term, First: 2, Last: 9, ID: 7}}, Committed: 9,
-		}}
+		return &Source{
+			Report: Report{Name: name, State: Stopped, Term: uint64(term)},
+			facts: facts{history: &history.History{
+				Epochs: []history.Epoch{{Term: term, First: 2, Last: 9, ID: 7}}, Committed: 9,
+			}},
+		}
 	}
 	s := &Survey{Sources: []*Source{member("real", 2), member("empty", 3)}}
 	if _, err := s.Choose(""); err == nil || !strings.Contains(err.Error(), "conflicting") {
 		t.Errorf("without --from: %v", err)
 	}
-	s.Sources = append(s.Sources, &Source{State: Restorable, Term: 3, Index: 9})
+	s.Sources = append(s.Sources, &Source{Report: Report{State: Restorable, Term: 3, Index: 9}})
 	if _, err := s.Choose(""); ProcedureOf(err) != ResolveConflict {
 		t.Errorf("next to a newer archive: %v", err)
 	}
@@ -126,7 +129,10 @@ func TestDecisionOnAWitness(t *testing.T) {
 		"engaged at a later entry":    {2, 1, 3, 11, "MISSED"},
 		"engaged in an obsolete term": {2, 1, 2, 5, ""},
 	} {
-		source := &Source{ID: group.MemberID(1).String(), Term: 3, Index: 10, starts: 2}
+		source := &Source{
+			Report: Report{ID: group.MemberID(1).String(), Term: 3, Index: 10},
+			facts:  facts{starts: 2},
+		}
 		s := Survey{Witness: &Witness{Term: c.term, Index: c.index, record: group.WitnessRecord{
 			Term: group.Term(c.term), Member: c.engagedBy, Boot: c.boot, Engaged: c.engagedBy != 0,
 		}}}
@@ -144,7 +150,10 @@ func TestDecisionOnTheWitnessOfTheOtherSide(t *testing.T) {
 		recovered bool
 	}{{"", 2, false}, {"a", 0, false}, {"a", 1, false}, {"a", 2, true}} {
 		s := &Survey{
-			Sources: []*Source{{ID: "1", State: Stopped, Term: 5, Index: 9, voter: true}},
+			Sources: []*Source{{
+				Report: Report{ID: "1", State: Stopped, Term: 5, Index: 9},
+				facts:  facts{voter: true},
+			}},
 			members: make([]memberops.Member, 2), logical: true, options: Options{From: c.from},
 			Witness: &Witness{record: group.WitnessRecord{
 				Term: 4, Member: c.engagedBy, Engaged: c.engagedBy != 0,
@@ -158,9 +167,12 @@ func TestDecisionOnTheWitnessOfTheOtherSide(t *testing.T) {
 
 // TestArchiveNewerThanQuorum covers a member that has bootstrapped again after losing its data.
 func TestArchiveNewerThanQuorum(t *testing.T) {
-	archive := &Source{State: Restorable, Term: 2, Index: 9}
+	archive := &Source{Report: Report{State: Restorable, Term: 2, Index: 9}}
 	s := &Survey{
-		Sources: []*Source{{State: Stopped, Term: 2, Index: 7, voter: true}, archive},
+		Sources: []*Source{{
+			Report: Report{State: Stopped, Term: 2, Index: 7},
+			facts:  facts{voter: true},
+		}, archive},
 		members: make([]memberops.Member, 1),
 	}
 	for _, s.Witness = range []*Witness{nil, {State: "released"}} {
@@ -183,8 +195,11 @@ func TestSalvageCompetesWithTheArchive(t *testing.T) {
 		{9, true, ArchiveName, ""},
 	} {
 		s := &Survey{options: Options{Salvage: c.salvage}, Sources: []*Source{
-			{Name: "a", State: Unusable, mark: errCorruptDatabase, Term: 2, Index: c.index},
-			{Name: ArchiveName, State: Restorable, Index: 9},
+			{
+				Report: Report{Name: "a", State: Unusable, Term: 2, Index: c.index},
+				facts:  facts{condition: corruptDatabase},
+			},
+			{Report: Report{Name: ArchiveName, State: Restorable, Index: 9}},
 		}}
 		got, err := s.Choose("")
 		if losses := strings.Join(s.lostWrites(got), ""); err != nil || got.Name != c.want ||
@@ -198,8 +213,11 @@ func TestSalvageCompetesWithTheArchive(t *testing.T) {
 func TestAdviceToSetAsideMentionsNewerWrites(t *testing.T) {
 	for index, newer := range map[uint64]bool{20: true, 9: false} {
 		_, err := (&Survey{Sources: []*Source{
-			{State: Unusable, mark: errCorruptLog, Term: 2, Index: index},
-			{State: Restorable, Term: 2, Index: 9},
+			{
+				Report: Report{State: Unusable, Term: 2, Index: index},
+				facts:  facts{condition: corruptLog},
+			},
+			{Report: Report{State: Restorable, Term: 2, Index: 9}},
 		}}).Choose("")
 		if err == nil || strings.Contains(err.Error(), "--salvage") != newer {
 			t.Errorf("with entry %d: %v", index, err)
@@ -213,15 +231,18 @@ func TestDecisionOnGivingUpACopy(t *testing.T) {
 		other Source
 		warns bool
 	}{
-		"a quorum":            {9, Source{State: Running, Index: 8, hasQuorum: true}, false},
-		"an equal copy":       {9, Source{State: Running, Index: 9}, false},
-		"a newer archive":     {9, Source{State: Restorable, Index: 10}, false},
-		"an older copy":       {9, Source{State: Running, Index: 8}, true},
-		"a corrupt copy":      {9, Source{State: Unusable, Index: 10}, true},
-		"no response":         {9, Source{State: Unreachable}, true},
-		"an unknown position": {0, Source{State: Running, Index: 8}, true},
+		"a quorum": {9, Source{
+			Report: Report{State: Running, Index: 8},
+			facts:  facts{hasQuorum: true},
+		}, false},
+		"an equal copy":       {9, Source{Report: Report{State: Running, Index: 9}}, false},
+		"a newer archive":     {9, Source{Report: Report{State: Restorable, Index: 10}}, false},
+		"an older copy":       {9, Source{Report: Report{State: Running, Index: 8}}, true},
+		"a corrupt copy":      {9, Source{Report: Report{State: Unusable, Index: 10}}, true},
+		"no response":         {9, Source{Report: Report{State: Unreachable}}, true},
+		"an unknown position": {0, Source{Report: Report{State: Running, Index: 8}}, true},
 	} {
-		s := &Survey{Sources: []*Source{{State: Stopped, Index: c.own}, &c.other}}
+		s := &Survey{Sources: []*Source{{Report: Report{State: Stopped, Index: c.own}}, &c.other}}
 		if risk := s.riskOfGivingUp(); (risk != "") != c.warns {
 			t.Errorf("%s: the risk is %q", name, risk)
 		}

@@ -65,7 +65,7 @@ func PlanForced(ctx context.Context, member *node.Config) (*restore.Plan, error)
 	defer s.Close()
 	self := s.Sources[0]
 	switch {
-	case !self.usable() && self.mark != errCorruptAlarm:
+	case !self.usable() && self.condition != alarmed:
 		return nil, fmt.Errorf("cannot force a new cluster: run \"kvorum recover\" instead (%s)",
 			self.Problem)
 	case s.Witness != nil && s.Witness.Fenced && s.Witness.fencedBy != 0:

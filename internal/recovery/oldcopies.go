@@ -73,7 +73,10 @@ func (s *Survey) addUnlisted(err error) {
 	if err == nil {
 		return
 	}
-	source := &Source{Name: "old-copies", Location: s.options.DataDir, old: new(oldCopy)}
+	source := &Source{
+		Report: Report{Name: "old-copies", Location: s.options.DataDir},
+		facts:  facts{old: new(oldCopy)},
+	}
 	source.fail(stateAfter(err), err)
 	s.Sources = append(s.Sources, source)
 }

@@ -155,7 +155,7 @@ func (s *Survey) judgeOldCopy(kept *Source) standing {
 	case kept.old.replaced:
 		// The side that lost a conflict can have the longer log.
 		return replacedCopy
-	case kept.mark != nil && !kept.needsSalvage():
+	case kept.condition != sound && !kept.needsSalvage():
 		// As for a member's own directory. An old alarm must not hold up a recovery, though.
 		return excludedCopy
 	case slices.ContainsFunc(s.Sources, outdates):

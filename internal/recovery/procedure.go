@@ -61,7 +61,7 @@ func (s *Survey) diagnoseQuorum() Procedure {
 	case has(s.isLeftBehindBy):
 		return JoinRecovered
 	case has(func(m *Source) bool {
-		return m.mark == errCorruptAlarm || m.isCorrupt() || m.cannotRestart
+		return m.condition == alarmed || m.isCorrupt() || m.cannotRestart
 	}):
 		return ResolveCorruption
 	case has((*Source).trailsArchive):

@@ -77,7 +77,7 @@ func (s *Survey) lostWrites(source *Source) (out []string) {
 
 // isOnlyOnRequest reports whether the source has data that only --from selects.
 func (s *Source) isOnlyOnRequest() bool {
-	return s.State == PassedOver || (s.mark != nil && !s.needsSalvage())
+	return s.State == PassedOver || (s.condition != sound && !s.needsSalvage())
 }
 
 // Print prints the sources and their problems.

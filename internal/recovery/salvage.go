@@ -11,19 +11,16 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 )
 
-// errCorruptDatabase marks a member whose Raft log is intact, and which can therefore vote.
 var errCorruptDatabase = errors.New("its database is corrupt")
 
-func (s *Source) isCorrupt() bool { return s.mark == errCorruptDatabase }
+func (s *Source) isCorrupt() bool { return s.condition == corruptDatabase }
 
-// errCorruptLog marks a stopped member that cannot vote. It also stands for a lost identity file or
-// database directory.
 var errCorruptLog = errors.New("its Raft log is corrupt or missing")
 
-func (s *Source) needsSalvage() bool { return s.isCorrupt() || s.mark == errCorruptLog }
+func (s *Source) needsSalvage() bool { return s.isCorrupt() || s.condition == corruptLog }
 
 func (s *Source) setLost(problem string) {
-	s.mark, s.State, s.Problem = errCorruptLog, Unusable, problem
+	s.condition, s.State, s.Problem = corruptLog, Unusable, problem
 }
 
 // hasWholeLog reports whether a member's Raft log can replace its database. Entries are requests,
@@ -47,7 +44,7 @@ func (s *Source) setLostDatabase(r *inspect.Report) {
 
 // setCorrupt records the error of a database.
 func (s *Source) setCorrupt(cause error) {
-	s.mark = errCorruptDatabase
+	s.condition = corruptDatabase
 	s.fail(Unusable, cause)
 }
 
@@ -57,5 +54,5 @@ func (s *Survey) NeedsPreview(source *Source) bool {
 	self := s.Sources[0]
 	loses := source.needsSalvage() ||
 		slices.ContainsFunc(s.Sources, func(other *Source) bool { return other.isAheadOf(source) })
-	return loses && (self.starts > 0 || self.mark == errCorruptLog)
+	return loses && (self.starts > 0 || self.condition == corruptLog)
 }

@@ -5,12 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"net"
 	"slices"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -23,98 +19,10 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
-	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
 )
-
-// State is the condition of a source.
-type State string
-
-// The states of a source. Only the first three have usable data.
-const (
-	Stopped    State = "stopped"
-	Running    State = "running"
-	Restorable State = "restorable"
-	// Unreachable is a member that does not accept connections.
-	Unreachable State = "unreachable"
-	// Unusable is a source that is known to have no data of this cluster, or corrupt data.
-	Unusable State = "unusable"
-	// Unknown is a source that exists but could not be inspected. It may have the newest data.
-	Unknown State = "unknown"
-	// PassedOver is an old copy that only --from selects; see judgeOldCopy.
-	PassedOver State = "passed-over"
-)
-
-// ArchiveName is the name of the archive among the sources.
-const ArchiveName = "archive"
-
-// Source is a member, the archive, or an old copy inside the data directory.
-type Source struct {
-	Name string `json:"name"`
-	ID   string `json:"member_id,omitempty"`
-	// Location is a data directory, peer URLs, or the archive's location.
-	Location string `json:"location"`
-	State    State  `json:"state"`
-	Problem  string `json:"problem,omitempty"`
-	// Term and Index identify the last Raft log entry. Revision is the last applied revision; the
-	// log of a stopped member usually holds later ones.
-	Term     uint64 `json:"last_term"`
-	Index    uint64 `json:"last_index"`
-	Revision int64  `json:"revision"`
-	// Time is the latest point in time in the archive.
-	Time time.Time `json:"time,omitzero"`
-
-	voter, remote, hasQuorum, isArchive bool
-	// cannotRestart is set if a running member has found corruption in its Raft log.
-	cannotRestart bool
-	history       *history.History // nil if unknown
-	// recovered lists the members of a running cluster that stems from a recovery.
-	recovered []memberops.Member
-	// archiveAhead is bootstrap.LogPosition.ArchiveAhead.
-	archiveAhead bool
-	// ofOtherCluster is set if the source has another cluster ID.
-	ofOtherCluster bool
-	// replaced is set for a logical cluster's copy from before its last recovery.
-	replaced bool
-	// old is nil unless the source is an old copy.
-	old *oldCopy
-	// foreignLog is set for a directory whose separate Raft log is not its own, and lacksLogDisk
-	// for one whose separate Raft log is missing without a trace.
-	foreignLog, lacksLogDisk bool
-	// mark is why a copy that has data is used only on request, or nil. It is one of:
-	//   - errCorruptAlarm, or the error for a removed member: the files are intact, and --from
-	//     selects them.
-	//   - errCorruptDatabase: the identity and the Raft log are intact. It requires --salvage.
-	//   - errCorruptLog: the Raft log, the identity or the database directory is lost. It also
-	//     requires --salvage.
-	mark error
-	// clusters is nil unless a running machine has reported its logical clusters.
-	clusters map[uint64]bootstrap.ClusterPosition
-	// These are known only for a data directory.
-	starts       uint64
-	witness      *store.WitnessSetting
-	witnessVotes bool
-	catalog      store.Catalog
-	salvage      restore.Salvage
-}
-
-func (s *Source) usable() bool {
-	return s.State == Stopped || s.State == Running || s.State == Restorable
-}
-
-// hasData reports whether a recovery can use the source, at least on request.
-func (s *Source) hasData() bool { return s.usable() || s.mark != nil || s.State == PassedOver }
-
-func (s *Source) fail(state State, err error) {
-	s.State, s.Problem = state, textutil.OneLine(err.Error())
-}
-
-func (s *Source) setMark(state State, mark error) {
-	s.mark = mark
-	s.fail(state, mark)
-}
 
 // Options specify what Inspect examines.
 type Options struct {
@@ -183,9 +91,8 @@ func Inspect(ctx context.Context, o Options) (*Survey, error) {
 		Empty: datadir.CheckNew(vfs.Default, o.DataDir) == nil, Rehearsal: o.Rehearsal, options: o,
 	}
 	if s.Empty {
-		s.Sources = []*Source{{Name: o.Name, Location: o.DataDir, State: Unusable,
-			Problem: "the data directory is empty or does not exist: check --data-dir or " +
-				"--config-file, and that the volume is mounted"}}
+		s.Sources = []*Source{{Report: Report{Name: o.Name, Location: o.DataDir, State: Unusable, Problem: "the data directory is empty or does not exist: check --data-dir or " +
+			"--config-file, and that the volume is mounted"}}}
 		if kept := datadir.LastSetAside(vfs.Default, o.DataDir); kept != "" {
 			s.Sources[0].Problem = "the member's data was set aside, and is now in " + kept
 		}
@@ -288,7 +195,7 @@ func (s *Survey) querySelf(ctx context.Context) {
 	}
 	s.ClusterID = self.query(ctx, o.Peers, memberops.Member{PeerURLs: urls})
 	if self.ID != memberops.ID(uint64(id.Member)) {
-		*self = Source{Name: id.Name, Location: o.DataDir}
+		*self = Source{Report: Report{Name: id.Name, Location: o.DataDir}}
 		self.fail(Unknown, fmt.Errorf("the member is running, but does not respond at %s: pass "+
 			"its flags, or stop it", strings.Join(urls, ",")))
 		return
@@ -330,7 +237,7 @@ func (s *Survey) sameCluster(id string, source *Source) bool {
 }
 
 func (s *Survey) addDirectory(path, name string) error {
-	source := &Source{Name: name}
+	source := &Source{Report: Report{Name: name}}
 	s.Sources = append(s.Sources, source)
 	return s.readDirectory(source, path)
 }
@@ -402,10 +309,9 @@ func (s *Survey) readDirectory(source *Source, path string) error {
 	case r.State == nil || r.State.Index == 0:
 		source.fail(Unusable, errors.New("the member has not received any data yet"))
 	case dir.Identity.Removed:
-		source.setMark(Unusable, fmt.Errorf("the member was removed from the cluster; to use its "+
-			"data, pass --from %s", r.Name))
+		source.markRemoved(r.Name)
 	case slices.Contains(r.State.Alarms, "CORRUPT of member "+r.Member):
-		source.setMark(Unknown, errCorruptAlarm)
+		source.markAlarmed()
 	}
 	if dir.LacksLogDisk(vfs.Default) {
 		source.lacksLogDisk = true
@@ -459,168 +365,9 @@ func (s *Survey) checkLog(source *Source, dir *inspect.Directory) (usable bool, 
 const forceNewAdvice = "start the other members or, if a majority is lost, start the member " +
 	"with the newest data once with --force-new-cluster"
 
-var errCorruptAlarm = errors.New("a CORRUPT alarm names this member, so its data differs from " +
-	"that of other members")
-
-// addPeers queries the members whose data directories were not inspected.
-func (s *Survey) addPeers(ctx context.Context, o Options) {
-	if len(s.members) == 0 && o.FindCluster != nil {
-		s.members = membersOf(o.FindCluster(ctx))
-	}
-	if len(s.members) == 0 {
-		for _, name := range slices.Sorted(maps.Keys(o.Members)) {
-			s.members = append(s.members, memberops.Member{Name: name, PeerURLs: o.Members[name]})
-		}
-	}
-	slices.SortFunc(s.members, func(a, b memberops.Member) int {
-		return cmp.Compare(a.Name, b.Name)
-	})
-	clusters := make([]string, len(s.members))
-	sources := make([]*Source, len(s.members))
-	var wait sync.WaitGroup
-	directories := s.Sources
-	for i, m := range s.members {
-		for _, known := range directories {
-			if known.is(m) {
-				sources[i], known.voter = known, !m.Learner
-			}
-		}
-		if sources[i] != nil {
-			// A directory can be an old copy of a member that is running.
-			wait.Go(func() { sources[i].hasQuorum = hasQuorum(ctx, o.Peers, m) })
-			continue
-		}
-		sources[i] = &Source{
-			Name: cmp.Or(m.Name, m.ID), ID: m.ID, Location: strings.Join(m.PeerURLs, ","),
-			State: Unreachable, voter: !m.Learner, remote: true,
-		}
-		s.Sources = append(s.Sources, sources[i])
-		wait.Go(func() { clusters[i] = sources[i].query(ctx, o.Peers, m) })
-	}
-	wait.Wait()
-	for i, id := range clusters {
-		if id != "" && !s.sameCluster(id, sources[i]) {
-			sources[i].hasQuorum = false
-		}
-	}
-}
-
-// is reports whether s belongs to a member. Neither flags nor an empty directory have an ID.
-func (s *Source) is(m memberops.Member) bool {
-	if s.ID == "" || m.ID == "" {
-		return s.Name == m.Name
-	}
-	return s.ID == m.ID
-}
-
-// Reconsider checks the choice again once its data has been read. That data can name members that
-// neither the flags nor a database did, and an archive that has grown meanwhile has a live writer.
-func (s *Survey) Reconsider(ctx context.Context, l *restore.Loaded) error {
-	o := s.options
-	if o.Rehearsal {
-		return nil
-	}
-	more := &Survey{ClusterID: s.ClusterID, members: inspect.MembersOf(l.Store.Members())}
-	for _, known := range s.members {
-		more.members = slices.DeleteFunc(more.members, func(m memberops.Member) bool {
-			return slices.Equal(known.PeerURLs, m.PeerURLs)
-		})
-	}
-	if len(more.members) > 0 {
-		more.addPeers(ctx, o)
-	}
-	if slices.ContainsFunc(more.Sources, func(m *Source) bool { return m.State != Unreachable }) {
-		s.members, s.Sources = append(s.members, more.members...),
-			append(s.Sources, more.Sources...)
-		if _, err := s.Choose(o.From); err != nil {
-			return err
-		}
-	}
-	for _, a := range s.Sources {
-		grown := l.Time.After(a.Time) && uint64(l.Store.Position().Index) > a.Index
-		if a.State == Restorable && grown && o.From == "" {
-			return refuse(Undetermined, "the archive is still receiving writes, so the cluster "+
-				"has a quorum that this machine cannot reach: check the network or, to recover "+
-				"anyway, pass --from archive")
-		}
-	}
-	return context.Cause(ctx)
-}
-
-func hasQuorum(ctx context.Context, peers bootstrap.PeerClient, m memberops.Member) bool {
-	return slices.ContainsFunc(m.PeerURLs, func(u string) bool {
-		return peers.HasQuorum(ctx, bootstrap.Address{URL: u})
-	})
-}
-
-// query fills in the state of a member, and returns its cluster ID if it responds.
-func (s *Source) query(
-	ctx context.Context, peers bootstrap.PeerClient, m memberops.Member,
-) (cluster string) {
-	for _, u := range m.PeerURLs {
-		p, err := peers.Position(ctx, bootstrap.Address{URL: u})
-		if p.Clusters != nil { // they run even while the root's member waits
-			s.clusters = p.Clusters
-		}
-		var op *net.OpError
-		switch {
-		case err == nil:
-			s.State, s.Problem, s.ID = Running, "", memberops.ID(p.Member)
-			s.Term, s.Index, s.Revision, s.history = p.Term, p.Index, p.Revision, p.History
-			s.archiveAhead = p.ArchiveAhead
-			if m.Name == "" { // the name of a new member may be only in the Raft log
-				s.Name = cmp.Or(p.Name, s.Name)
-			}
-			if !s.remote { // a peer may belong to another cluster, whose witness must not be fenced
-				s.witness, s.witnessVotes = p.Witness, p.WitnessVotes
-			}
-			if s.cannotRestart = p.LogDamaged; p.Corrupt {
-				s.setMark(Unknown, errCorruptAlarm)
-			} else if p.Damaged {
-				s.setCorrupt(errCorruptDatabase)
-			} else if p.Index == 0 {
-				s.fail(Unusable, errors.New("the member has not received any data yet"))
-			}
-			if s.hasQuorum = hasQuorum(ctx, peers, m); s.hasQuorum && p.Lineage != "" {
-				found, _ := peers.Probe(ctx, bootstrap.Address{URL: u})
-				s.recovered = membersOf(found.Cluster)
-			}
-			return fmt.Sprintf("%x", p.Cluster)
-		case s.State == Unknown:
-		case errors.As(err, &op) && op.Op == "dial", errors.Is(err, context.DeadlineExceeded):
-			s.fail(Unreachable, cmp.Or(errors.Unwrap(err), err))
-		default:
-			s.fail(Unknown, err)
-			if waiting := waitingMember(ctx, peers, u); waiting.Instance != "" {
-				s.fail(Unusable, fmt.Errorf("waiting for autopilot: %s", waiting.Reason))
-				return ""
-			}
-			if p.Empty {
-				s.fail(Unusable, errors.New("the member is starting with an empty data directory"))
-				return ""
-			}
-		}
-	}
-	s.hasQuorum = s.State == Unknown && hasQuorum(ctx, peers, m)
-	return ""
-}
-
-// waitingMember returns the request of a member that has no usable data and waits to be replaced,
-// or the zero value.
-func waitingMember(
-	ctx context.Context, peers bootstrap.PeerClient, url string,
-) (r bootstrap.RepairRequest) {
-	ctx, cancel := context.WithTimeout(ctx, bootstrap.ProbeTimeout)
-	defer cancel()
-	if peers.Post(ctx, url, bootstrap.PollPath, bootstrap.Poll{}, &r) != nil {
-		return bootstrap.RepairRequest{}
-	}
-	return r
-}
-
 func (s *Survey) addArchive(ctx context.Context) {
 	from := s.options.Archive
-	source := &Source{Name: ArchiveName, Location: from.String(), State: Restorable}
+	source := &Source{Report: Report{Name: ArchiveName, Location: from.String(), State: Restorable}}
 	source.isArchive = true // a member can have the same name
 	s.Sources = append(s.Sources, source)
 	catalog, err := archive.Load(ctx, from)

@@ -176,7 +176,8 @@ func (s *Source) lacksAddress() bool { return s.remote && s.Location == "" }
 // addCopy adds what a machine has of a logical cluster.
 func (s *Survey) addCopy(machine *Source, e *logical.Entry) {
 	source := &Source{
-		Name: machine.Name, Location: machine.Location, State: Unusable, remote: machine.remote,
+		Report: Report{Name: machine.Name, Location: machine.Location, State: Unusable},
+		facts:  facts{remote: machine.remote},
 	}
 	p, hosted := machine.clusters[e.ID]
 	switch {
@@ -232,7 +233,8 @@ func (s *Survey) addMachines(ctx context.Context, members []memberops.Member) {
 			continue
 		}
 		source := &Source{
-			Name: m.Name, Location: strings.Join(m.PeerURLs, ","), State: Unreachable, remote: true,
+			Report: Report{Name: m.Name, Location: strings.Join(m.PeerURLs, ","), State: Unreachable},
+			facts:  facts{remote: true},
 		}
 		s.Sources = append(s.Sources, source)
 		wait.Go(func() { source.query(ctx, s.options.Peers, m) })

@@ -9,8 +9,8 @@ import (
 
 func TestMachineNamedArchiveIsSurveyed(t *testing.T) {
 	root := Survey{Sources: []*Source{{
-		Name: ArchiveName, State: Running,
-		clusters: map[uint64]bootstrap.ClusterPosition{1: {Index: 9, Quorum: true}},
+		Report: Report{Name: ArchiveName, State: Running},
+		facts:  facts{clusters: map[uint64]bootstrap.ClusterPosition{1: {Index: 9, Quorum: true}}},
 	}}}
 	e := &logical.Entry{ID: 1, Machines: []string{ArchiveName}}
 	_, err := root.surveyCluster(t.Context(), e, false).Choose("")
