@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -179,6 +180,8 @@ type Core struct {
 
 	readResponses []*raftpb.Message // unsent responses to followers' ReadIndex requests
 
+	checked watermarks
+
 	err error // sticky; returned by every later Step
 	// inHeartbeat is set while Raft handles a heartbeat; see guarded.
 	inHeartbeat bool
@@ -272,6 +275,9 @@ func (c *Core) Step(events ...Event) (Effects, error) {
 		}
 		return nil
 	})
+	if assert.Enabled() && c.err == nil {
+		c.checked.advance(c.Status(), c.appliedPosition)
+	}
 	return fx, c.err
 }
 

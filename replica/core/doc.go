@@ -61,5 +61,6 @@
 //
 // These invariants are checked in every build: the log covers the commit index and connects to the
 // state machine's position (R3), entries are applied without gaps, and the Applier and Raft compute
-// the same configuration.
+// the same configuration. Tests and simulations also check after each step that the term, the
+// commit index and the applied index never fall, and that only committed entries are applied.
 package core

@@ -14,4 +14,7 @@
 //	if assert.Enabled() {
 //		assert.That(slices.IsSorted(revisions), "the revisions %v ascend", revisions)
 //	}
+//
+// The switch is a variable and not a build tag, because "kvorum sim" runs these checks in the
+// released binary.
 package assert
