@@ -19,7 +19,7 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
@@ -222,7 +222,7 @@ func (m *releaseMember) run(t *testing.T, more ...string) *exec.Cmd {
 // awaitFeatureLevel waits until the member writes the newest formats.
 func (m *releaseMember) awaitFeatureLevel(t *testing.T) {
 	t.Helper()
-	awaitOutput(t, fmt.Sprint("feature level: ", store.MaxFeatureLevel), "status",
+	awaitOutput(t, fmt.Sprint("feature level: ", level.Max), "status",
 		"--endpoints="+m.client)
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/member/admission"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
+	"github.com/kvorum/kvorum/internal/util/level"
 )
 
 // clientsReport is the kind of report that holds admission.Controller.ActiveClients.
@@ -50,7 +51,7 @@ func (s *Server) startAdmission(tasks *supervisor.Supervisor) {
 	})
 	tasks.Go(func(ctx context.Context) {
 		s.Admission.RunPeerQueries(ctx, func() (all []uint64) {
-			if s.Local.FeatureLevel() < 1 { // the peers may be etcd members
+			if s.Local.FeatureLevel() < level.PeerReports { // the peers may be etcd members
 				return nil
 			}
 			for _, r := range s.Reports.CollectReports(ctx, clientsReport, nil) {

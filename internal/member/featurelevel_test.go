@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/raft/engine"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/transport"
 )
@@ -60,11 +61,11 @@ func TestFeatureLevelWaitsForAllMembers(t *testing.T) {
 				step.want)
 		}
 	}
-	old := transport.Greeting{From: 0xb, Level: store.MaxFeatureLevel - 1}
+	old := transport.Greeting{From: 0xb, Level: level.Max - 1}
 	if err := peering.Admit(old); err == nil {
 		t.Error("a release below the cluster's level was admitted")
 	}
-	current := transport.Greeting{From: 0xb, Level: store.MaxFeatureLevel}
+	current := transport.Greeting{From: 0xb, Level: level.Max}
 	if err := peering.Admit(current); err != nil {
 		t.Errorf("handshake of this release: %v", err)
 	}
@@ -73,7 +74,7 @@ func TestFeatureLevelWaitsForAllMembers(t *testing.T) {
 // TestFeatureLevelOfNewCluster checks that a new cluster has the highest level when it is ready,
 // unless it is held, and that a forced new cluster keeps the level.
 func TestFeatureLevelOfNewCluster(t *testing.T) {
-	for hold, want := range map[bool]uint64{false: store.MaxFeatureLevel, true: 0} {
+	for hold, want := range map[bool]uint64{false: level.Max, true: 0} {
 		cfg := Config{
 			FS: vfs.NewMem(), DataDir: "data", Store: store.Options{Deterministic: true},
 			Limits: replica.Limits{SegmentBytes: 64 << 10}, Tuning: Tuning{HoldUpgrade: hold},
@@ -119,9 +120,9 @@ func TestFirstFeatureLevelTimeout(t *testing.T) {
 		if took := time.Since(began); took != monitor.ViewTimeout || s.Local.FeatureLevel() != 0 {
 			t.Errorf("unreachable member: level %d after %v", s.Local.FeatureLevel(), took)
 		}
-		s.Local.Peers = peerWithFeatures(&memberspb.Features{Supported: store.MaxFeatureLevel})
+		s.Local.Peers = peerWithFeatures(&memberspb.Features{Supported: level.Max})
 		s.upgrade.DecideFirstLevel(t.Context())
-		if got := s.Local.FeatureLevel(); got != store.MaxFeatureLevel {
+		if got := s.Local.FeatureLevel(); got != level.Max {
 			t.Errorf("slow disk: level %d", got)
 		}
 	})

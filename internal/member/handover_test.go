@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -36,7 +37,7 @@ func TestLeaseKeepsItsRemainingTimeOnlyAcrossATransfer(t *testing.T) {
 	patient := func(cfg *Config) { cfg.FS, cfg.ElectionTicks = vfs.NewMem(), 100 }
 	members := (&live{t: t}).bootstrap(patient, patient, patient, patient, patient)
 	waitFor(t, "the feature level", func() bool {
-		return members[0].Local.FeatureLevel() >= lease.HandoverLevel
+		return members[0].Local.FeatureLevel() >= level.LeaseHandover
 	})
 	grant := &pb.LeaseGrantRequest{ID: 1, TTL: int64(ttl / time.Second)}
 	mustSucceed(t)(members[0].Leases.LeaseGrant(t.Context(), grant))

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -22,7 +23,7 @@ import (
 func soleMember(t *testing.T) *liveMember {
 	m := (&live{t: t}).bootstrap(func(cfg *Config) { cfg.FS = simdisk.New(simdisk.Options{}) })[0]
 	waitFor(t, "the feature level, whose rise is flushed", func() bool {
-		return m.Local.FeatureLevel() == store.MaxFeatureLevel
+		return m.Local.FeatureLevel() == level.Max
 	})
 	mustSucceed(t)(m.Keys.Put(t.Context(), &pb.PutRequest{Key: []byte("key")}))
 	return m

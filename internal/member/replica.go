@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/snapshotrate"
 	"github.com/kvorum/kvorum/internal/raft/engine"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -87,7 +88,7 @@ func (s *Server) openReplica(
 		Limits: limits, Logger: s.cfg.Logger,
 		RenameSegments: s.renamesSegments,
 		AwaitSpace:     s.awaitLogSpace,
-		Pipelining:     func() bool { return s.Local.FeatureLevel() >= 1 },
+		Pipelining:     func() bool { return s.Local.FeatureLevel() >= level.Pipelining },
 		Witness:        s.Cluster.Witness.Store,
 		StallTicks:     s.stallTicks(),
 	})

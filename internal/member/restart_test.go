@@ -16,10 +16,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/access"
 	"github.com/kvorum/kvorum/internal/member/maintenance"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -40,7 +40,7 @@ func newCrashingPair(t *testing.T) *crashingCluster {
 		<-m.Ready()
 	}
 	waitFor(t, "the feature level, whose rise is flushed", func() bool {
-		return p.members[0].Local.FeatureLevel() == store.MaxFeatureLevel
+		return p.members[0].Local.FeatureLevel() == level.Max
 	})
 	return p
 }

@@ -5,12 +5,13 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // renamesSegments is replica.Config.RenameSegments.
 func (s *Server) renamesSegments() bool {
-	return s.Local.FeatureLevel() >= datadir.SegmentNamesLevel
+	return s.Local.FeatureLevel() >= level.SegmentNames
 }
 
 // runRenameOldCopies renames the segments in the machine's old copies, which no member opens.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/etcd/v3lockpb"
 	"github.com/kvorum/kvorum/internal/kv/lockqueue"
-	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
@@ -75,7 +75,7 @@ func (s cleanupSpy) Cleanup(undo func(context.Context) error) <-chan struct{} {
 // hold the lock by then: etcd's concurrency package adopts an existing key without writing it.
 func TestCancellationKeepsAGrantedLock(t *testing.T) {
 	r := openQueueFixture(t)
-	for r.member.Local.FeatureLevel() < store.MaxFeatureLevel {
+	for r.member.Local.FeatureLevel() < level.Max {
 		wait.For(t.Context(), time.Millisecond)
 	}
 	m, lease := MemberOf(r.member), r.grant(t)

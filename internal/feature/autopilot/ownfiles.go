@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -94,9 +95,10 @@ func (f *ownFiles) stopForRepair(ctx context.Context, reason string) {
 
 // record publishes the location of this member's files, and completes the record of the replacement
 // that added this member.
-func (f *ownFiles) record(ctx context.Context, level uint64) error {
+func (f *ownFiles) record(ctx context.Context, clusterLevel uint64) error {
 	location := bootstrap.Locate(f.cfg.DataDir, f.cfg.LogDir)
-	if location.Member = f.cfg.ID; level < 2 { // release 0.2.0 would not store the sources
+	location.Member = f.cfg.ID
+	if clusterLevel < level.MountSources {
 		location.DataSource, location.LogSource = "", ""
 	}
 	state := f.store().Autopilot()

@@ -26,6 +26,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -213,13 +214,13 @@ func (p *Pilot) setBlocked(name string, why error) {
 // Active reports whether this member's autopilot may act. The feature level is 0 during a rolling
 // upgrade, and until a migration from etcd is complete.
 func (p *Pilot) Active() bool {
-	return p.enabled() && p.store().FeatureLevel() >= 1
+	return p.enabled() && p.store().FeatureLevel() >= level.Autopilot
 }
 
 // disarms is like Active, but also holds if autopilot only clears alarms.
 func (p *Pilot) disarms() bool {
 	return p.Active() ||
-		p.cfg.Scope != nil && p.cfg.Scope() == Alarms && p.store().FeatureLevel() >= 1
+		p.cfg.Scope != nil && p.cfg.Scope() == Alarms && p.store().FeatureLevel() >= level.Autopilot
 }
 
 // enabled reports whether this member runs with autopilot; see Config.IfNew.

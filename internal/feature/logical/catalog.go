@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
@@ -321,7 +322,7 @@ func (c *catalog) change(ctx context.Context, edit func(*view) (*Entry, error)) 
 		}
 		old, root := cmp.Or(v.entries[e.ID], new(Entry)), c.roster.root().Local
 		e.Version = old.Version + 1
-		if root.FeatureLevel() >= machinesLevel {
+		if root.FeatureLevel() >= level.ClusterMachines {
 			e.recordDecision(old, fmt.Sprintf("%x/%s", root.ClusterID(),
 				root.MemberTable().Lineage))
 		}
@@ -388,7 +389,7 @@ func (c *catalog) confirmEntry(ctx context.Context, e *Entry) string {
 // propose returns once a change is applied. After an error that is not one of package store's, the
 // change may still take effect.
 func (c *catalog) propose(ctx context.Context, change command.CatalogChange) error {
-	if c.roster.root().Local.FeatureLevel() < command.CatalogLevel {
+	if c.roster.root().Local.FeatureLevel() < level.Catalog {
 		return store.ErrFeatureLevel // an older release would apply it differently
 	}
 	req := new(pb.InternalRaftRequest)

@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
@@ -202,7 +203,7 @@ func (c *creation) place(ctx context.Context, v *view) (*Entry, error) {
 		return nil, err
 	}
 	p := c.plannerFor(v, machines, &e)
-	p.allowsDown = c.req.Restore != nil && c.root.Local.FeatureLevel() >= machinesLevel
+	p.allowsDown = c.req.Restore != nil && c.root.Local.FeatureLevel() >= level.ClusterMachines
 	replicas, root := DefaultReplicas, c.root
 	if n := len(root.Local.Members()); n == 1 || n == 2 && root.Cluster.Witness.Exists() {
 		replicas = n

@@ -82,7 +82,7 @@ func (e *Entry) descendsFrom(other *Entry) bool {
 	own, theirs := e.Ancestry, other.Ancestry
 	switch {
 	case len(theirs) == 0:
-		// Nothing records ancestry below machinesLevel.
+		// Nothing records ancestry below level.ClusterMachines.
 		return true
 	case slices.Contains(own, theirs[len(theirs)-1]):
 		return true

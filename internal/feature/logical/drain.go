@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/raft/quorum"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
@@ -17,7 +18,7 @@ import (
 // A machine is emptied at an operator's request, which the catalog records, or because its pod is
 // being scaled down. That is not recorded, so a later pod with the same name receives clusters.
 
-// drainList is the content of drainedRecord. Below machinesLevel, that is only the array.
+// drainList is the content of drainedRecord. Below level.ClusterMachines, that is only the array.
 type drainList struct {
 	Version  uint64   `json:"version"`
 	Machines []string `json:"machines"`
@@ -31,7 +32,7 @@ func (d *drainList) decode(data []byte) error {
 }
 
 func (c *catalog) drainRecord(d drainList) any {
-	if c.roster.root().Local.FeatureLevel() < machinesLevel {
+	if c.roster.root().Local.FeatureLevel() < level.ClusterMachines {
 		return d.Machines
 	}
 	return d

@@ -30,13 +30,6 @@ const (
 	// DefaultKeep is how long the data of a deleted cluster is kept.
 	DefaultKeep = 7 * 24 * time.Hour
 
-	// settingsLevel is the feature level of the fields of Entry that release 0.3.0 would drop, and
-	// of the automatic changes that it would not follow.
-	settingsLevel = 3
-	// machinesLevel is the feature level of machinesRecord, drainList, Entry.Awaited and
-	// Entry.Ancestry.
-	machinesLevel = 4
-
 	maxSelectors     = 16 // of each kind
 	maxSelectorBytes = 253
 	maxFormerNames   = 32 // of each kind

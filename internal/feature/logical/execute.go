@@ -9,6 +9,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
@@ -172,7 +173,7 @@ var errWitnessPending = errors.New("the witness is being added")
 // followWitness gives the cluster a witness wherever the root has one.
 func (r *runner) followWitness(in *instance, connected bool) error {
 	root := r.roster.root()
-	if root == nil || root.Local.ServedFor() == 0 || in.FeatureLevel() < settingsLevel {
+	if root == nil || root.Local.ServedFor() == 0 || in.FeatureLevel() < level.ClusterSettings {
 		return nil
 	}
 	switch pending, err := in.server.Cluster.Witness.Follow(r.ctx, connected); {

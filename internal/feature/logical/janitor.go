@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/level"
 )
 
 // abandonedTime is the age at which the janitor takes over a creation from its request.
@@ -146,7 +147,7 @@ func (j *janitor) observeCauses(v *view) moveCauses {
 			c.drained = append(c.drained, row.Name)
 		}
 	}
-	if root.Local.FeatureLevel() < settingsLevel || !root.Space.Active() ||
+	if root.Local.FeatureLevel() < level.ClusterSettings || !root.Space.Active() ||
 		j.roster.isLeaving(j.roster.name) {
 		return c
 	}
@@ -169,7 +170,7 @@ func (j *janitor) observeCauses(v *view) moveCauses {
 	}
 	for name, since := range absent {
 		listed := slices.ContainsFunc(rows, func(m store.Member) bool { return m.Name == name })
-		removed := slices.Contains(v.removed, name) || root.Local.FeatureLevel() < machinesLevel
+		removed := slices.Contains(v.removed, name) || root.Local.FeatureLevel() < level.ClusterMachines
 		delay := j.cfg.RebuildAfter
 		if removed && !listed {
 			delay = removedTimeouts * root.Local.ElectionTimeout()

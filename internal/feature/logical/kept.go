@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/integrity"
 	"github.com/kvorum/kvorum/internal/raft/quorum"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/level"
 )
 
 // This file keeps the copies of deleted clusters. Whenever a live cluster would copy its data to a
@@ -229,7 +230,7 @@ func (r *runner) hasCopy(e *Entry) bool { return !r.scrubber.corrupt.Load() && r
 // The root's feature level applies, because that of the cluster cannot rise while it is stopped.
 func (r *runner) renameKeptLog(e *Entry) {
 	root := r.roster.root()
-	if r.logRenamed || root == nil || root.Local.FeatureLevel() < datadir.SegmentNamesLevel {
+	if r.logRenamed || root == nil || root.Local.FeatureLevel() < level.SegmentNames {
 		return
 	}
 	r.logRenamed = true

@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -65,7 +66,7 @@ func (c *catalog) recordMachines(ctx context.Context, root *local.Member) error 
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		next := c.machines.next(v, table.Rows, table.RemovedIDs())
-		if maps.Equal(next, c.machines) || root.FeatureLevel() < machinesLevel {
+		if maps.Equal(next, c.machines) || root.FeatureLevel() < level.ClusterMachines {
 			return 0, nil, nil
 		}
 		return machinesRecord, next, nil

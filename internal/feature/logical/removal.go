@@ -219,7 +219,7 @@ type departure int
 
 const (
 	afterHandover   departure = iota // the old machine leaves once its clusters have moved
-	withoutHandover                  // the old machine leaves first, as below settingsLevel
+	withoutHandover                  // the old machine leaves first, as below level.ClusterSettings
 	canceled                         // the new machine leaves
 )
 

@@ -245,7 +245,7 @@ func TestDecisionOnReplacementsKeepsEveryQuorum(t *testing.T) {
 }
 
 // situationOf returns a cluster and its survey. Besides a phase, state may be "copying", or "old"
-// for a deleted cluster below settingsLevel.
+// for a deleted cluster below level.ClusterSettings.
 func situationOf(state, machines, states string) (*observation, *Entry) {
 	e := placed(phase(state), machines)
 	o := observationOf(e, states)

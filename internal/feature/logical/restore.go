@@ -60,7 +60,7 @@ func Entries(records map[uint64]string, more ...*Entry) ([]*Entry, error) {
 func Drains(records map[uint64]string) map[uint64]string {
 	drains := make(map[uint64]string)
 	if d := new(drainList); d.decode([]byte(records[drainedRecord])) == nil {
-		drains[drainedRecord] = encode(d.Machines) // the backup may predate machinesLevel
+		drains[drainedRecord] = encode(d.Machines) // the backup may predate level.ClusterMachines
 	}
 	return drains
 }

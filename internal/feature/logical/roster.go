@@ -7,10 +7,10 @@ import (
 	"sync/atomic"
 
 	"github.com/kvorum/kvorum/internal/feature/backup"
-	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/monitor"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -32,26 +32,26 @@ type roster struct {
 // it.
 func (r *roster) root() *member.Server { return r.member.Load() }
 
-// atSettingsLevel reports whether the root is known to have reached settingsLevel.
+// atSettingsLevel reports whether the root is known to have reached level.ClusterSettings.
 func (r *roster) atSettingsLevel() bool {
 	root := r.root()
-	return root != nil && root.Local.FeatureLevel() >= settingsLevel
+	return root != nil && root.Local.FeatureLevel() >= level.ClusterSettings
 }
 
 // maxLevel keeps the feature level of a cluster from passing the root's, because any machine may
 // have to host the cluster, or be rolled back.
 func (r *roster) maxLevel() uint64 {
 	if root := r.root(); root != nil {
-		return max(root.Local.FeatureLevel(), command.CatalogLevel)
+		return max(root.Local.FeatureLevel(), level.Catalog)
 	}
-	return command.CatalogLevel
+	return level.Catalog
 }
 
 // requireSettingsLevel rejects a setting that a machine with release 0.3.0 would ignore.
 func (r *roster) requireSettingsLevel(setting string) error {
 	if !r.atSettingsLevel() {
 		return rejected("%s requires feature level %d: upgrade and start all members, and run "+
-			"them without --hold-upgrade", setting, settingsLevel)
+			"them without --hold-upgrade", setting, level.ClusterSettings)
 	}
 	return nil
 }

@@ -12,14 +12,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/util/level"
 )
 
 // TestFeatureLevelWaitsForTheRoot opens a sole member, which could otherwise raise its level alone.
 func TestFeatureLevelWaitsForTheRoot(t *testing.T) {
 	root := member.Config{Name: "m", FS: vfs.NewMem(), Logger: slog.New(slog.DiscardHandler)}
-	var level uint64
+	var reached uint64
 	m := assemble(Config{
 		Root: root,
 		Open: func(_ context.Context, cfg member.Config, w Wiring) (Member, error) {
@@ -28,7 +28,7 @@ func TestFeatureLevelWaitsForTheRoot(t *testing.T) {
 				return nil, err
 			}
 			<-s.Ready()
-			level = s.Local.FeatureLevel()
+			reached = s.Local.FeatureLevel()
 			return nil, errors.Join(errors.New("stopped"), s.Close())
 		},
 	})
@@ -38,8 +38,8 @@ func TestFeatureLevelWaitsForTheRoot(t *testing.T) {
 	r, cfg := m.newRunner(e), m.resources.memberConfig(e, "data")
 	cfg.InitialCluster, cfg.InitialClusterToken = founders, "token"
 	r.entry.Store(&stored{Entry: e})
-	if err := r.open(cfg); level != command.CatalogLevel {
-		t.Errorf("the feature level is %d (%v)", level, err)
+	if err := r.open(cfg); reached != level.Catalog {
+		t.Errorf("the feature level is %d (%v)", reached, err)
 	}
 }
 

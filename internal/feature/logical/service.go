@@ -11,8 +11,8 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/api/etcd"
-	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/util/level"
 )
 
 const (
@@ -47,7 +47,7 @@ type service struct {
 func (s *service) begin(
 	ctx context.Context, operation string, arguments ...any,
 ) (end func(*error), err error) {
-	if err := s.root.Requests.RequireFeatureLevel(ctx, command.CatalogLevel); err != nil {
+	if err := s.root.Requests.RequireFeatureLevel(ctx, level.Catalog); err != nil {
 		return nil, etcd.Status(err)
 	}
 	audited, err := s.root.Auth.BeginAdmin(ctx, operation, arguments...)

@@ -18,7 +18,7 @@ type observation struct {
 	machines []*machineStatus
 	// successors is the result of successorNames.
 	successors map[string]string
-	// upgraded is set at settingsLevel, and witness if the root has a witness.
+	// upgraded is set at level.ClusterSettings, and witness if the root has a witness.
 	upgraded, witness bool
 	now               time.Time
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -57,7 +58,7 @@ func (m exchangeMember) Replicate(ctx context.Context, lists [][]byte) error {
 			budget.FormatSize(command.MaxRevocationsBytes))
 	}
 	isLeader := m.Local.Leadership().Role == replica.Leader
-	if !isLeader || m.Local.FeatureLevel() < command.RevocationsLevel {
+	if !isLeader || m.Local.FeatureLevel() < level.Revocations {
 		return nil
 	}
 	req := new(pb.InternalRaftRequest)

@@ -17,7 +17,7 @@ import (
 //
 //	mauth          enabled (1 byte, 0 or 1) | auth revision (8 bytes, big-endian)
 //	mauth/r/NAME   a role, as an authpb.Role
-//	mauth/s        the digests of signed-out tokens, oldest first; from SignOutLevel
+//	mauth/s        the digests of signed-out tokens, oldest first; from level.SignOuts
 //	mauth/u/NAME   a user, as an authpb.User with the bcrypt hash of the password
 //
 // A database without any of them has the auth state of a new cluster.
@@ -25,7 +25,7 @@ const (
 	// The keys of all auth records are in the range [RecordPrefix, RecordEnd).
 	RecordPrefix = "mauth"
 	RecordEnd    = "mauth0"
-	// SignOutKey must not exist below SignOutLevel, because older releases reject it.
+	// SignOutKey must not exist below level.SignOuts, because older releases reject it.
 	SignOutKey = RecordPrefix + "/s"
 
 	rolePrefix = RecordPrefix + "/r/"

@@ -3,11 +3,11 @@ package auth
 import (
 	"crypto/sha256"
 	"slices"
+
+	"github.com/kvorum/kvorum/internal/util/level"
 )
 
 const (
-	// SignOutLevel is the feature level from which sign-outs are stored.
-	SignOutLevel = 4
 	// These limits are part of the stored format: all members must evict the same digests.
 	maxSignOuts, digestBytes = 4096, 16
 )
@@ -35,7 +35,7 @@ func (s *State) SignedOut(token string) bool {
 
 // signOut stores a sign-out, whether or not the token is valid: that differs between members.
 func (w *Writer) signOut(token string) {
-	if w.FeatureLevel < SignOutLevel || w.state.SignedOut(token) {
+	if w.FeatureLevel < level.SignOuts || w.state.SignedOut(token) {
 		return
 	}
 	w.unshare() // a new auth revision would invalidate all JWTs

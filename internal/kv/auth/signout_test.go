@@ -1,17 +1,21 @@
 package auth
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/kvorum/kvorum/internal/util/level"
+)
 
 func TestOldestSignOutIsEvicted(t *testing.T) {
 	w := enabled(t).Begin()
-	w.FeatureLevel = SignOutLevel
+	w.FeatureLevel = level.SignOuts
 	w.signOut("a.1")
 	full := w.State()
 	filler := make([]byte, (maxSignOuts-1)*digestBytes)
 	full.signOuts = newSignOuts(append(full.signOuts.record, filler...))
 
 	w = full.Begin()
-	w.FeatureLevel = SignOutLevel
+	w.FeatureLevel = level.SignOuts
 	if w.signOut("a.1"); w.Changed() {
 		t.Error("a repeated sign-out was stored")
 	}

@@ -2,9 +2,6 @@ package command
 
 import "google.golang.org/protobuf/encoding/protowire"
 
-// AttributionLevel is the feature level from which commands carry an attribution.
-const AttributionLevel = 1
-
 // AttributionBytes returns the number of bytes that an attribution adds to a command.
 func AttributionBytes(source []byte) int {
 	if len(source) == 0 {

@@ -8,8 +8,6 @@ import (
 )
 
 const (
-	// CatalogLevel is the feature level that the catalog of logical clusters requires.
-	CatalogLevel = 2
 	// MaxCatalogRecordBytes limits the size of a record of the catalog.
 	MaxCatalogRecordBytes = 32 << 10
 )

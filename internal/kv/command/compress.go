@@ -22,8 +22,6 @@ import (
 const compressedTag = "\xda\x7d" // field 2011, of type bytes
 
 const (
-	// CompressionLevel is the feature level from which commands may be compressed.
-	CompressionLevel = 2
 	// MinCompressedBytes is the size of the smallest command that is worth compressing. The Raft
 	// log is written in blocks of this size.
 	MinCompressedBytes = 4 << 10

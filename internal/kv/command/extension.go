@@ -24,7 +24,7 @@ type Extension struct {
 	// Expired lists leases to revoke, each in its own revision. It requires a Term.
 	Expired []lease.ID
 	// GrantIndexes, if set, holds the expected lease.Lease.GrantIndex for each lease of an expiry
-	// or a checkpoint, in the same order. It must not be set below lease.GrantIndexLevel.
+	// or a checkpoint, in the same order. It must not be set below level.GrantIndex.
 	GrantIndexes []uint64
 	// Disk is the ID of a member's data directory. It is set in the command with which the member
 	// publishes its name and client URLs. Term may be 0 in that command.

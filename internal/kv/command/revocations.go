@@ -6,8 +6,6 @@ import (
 )
 
 const (
-	// RevocationsLevel is the feature level that Revocations requires.
-	RevocationsLevel = 5
 	// MaxRevocationsBytes limits the total size of Revocations.Lists.
 	MaxRevocationsBytes = 1 << 20
 )

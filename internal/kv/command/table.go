@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/attribution"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -242,7 +243,7 @@ var table = []*row{
 			e.Catalog = decodeCatalogChange(b)
 			return e.Catalog != nil
 		},
-		level:     CatalogLevel,
+		level:     level.Catalog,
 		validate:  (*CatalogChange).check,
 		authorize: root[CatalogChange],
 		describe:  (*CatalogChange).describe,
@@ -258,7 +259,7 @@ var table = []*row{
 			e.Revocations = decodeRevocations(b)
 			return e.Revocations != nil
 		},
-		level:     RevocationsLevel,
+		level:     level.Revocations,
 		authorize: root[Revocations],
 		describe:  (*Revocations).describe,
 	}),

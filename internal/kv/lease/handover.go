@@ -10,9 +10,6 @@ import (
 // lease would then outlive any series of leader changes that are less than its TTL apart. After a
 // leadership transfer, the previous leader therefore hands over its deadlines.
 
-// HandoverLevel is the feature level from which a leader sends a Handover.
-const HandoverLevel = 5
-
 // Handover holds the time that leases had left at the end of a leader's term.
 type Handover struct {
 	Term   uint64     `json:"term"`

@@ -15,9 +15,6 @@ import (
 // MaxTTL is the maximum TTL of a lease in seconds, as in etcd.
 const MaxTTL = 9_000_000_000
 
-// GrantIndexLevel is the feature level from which Lease.GrantIndex is stored and sent.
-const GrantIndexLevel = 4
-
 // Errors for rejected lease requests.
 var (
 	// ErrExists is returned for a grant whose ID is already in use.
@@ -43,7 +40,7 @@ type Lease struct {
 	// checkpoint since the last keep-alive.
 	Remaining int64
 	// GrantIndex is the index of the entry that granted the lease, which distinguishes leases with
-	// the same ID. It is 0 for a lease that was imported or granted below GrantIndexLevel. Compare
+	// the same ID. It is 0 for a lease that was imported or granted below level.GrantIndex. Compare
 	// it only for equality, because a restored cluster starts a new Raft log.
 	GrantIndex uint64
 }

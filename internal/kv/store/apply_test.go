@@ -14,6 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -228,7 +229,7 @@ func TestRepairKeepsTheBatchesOfAFailedApply(t *testing.T) {
 	fs := simdisk.New(simdisk.Options{})
 	opts := tolerantOptions(fs)
 	opts.batchBytes = 1
-	s := withVersions(t, opts, summaryLevel)
+	s := withVersions(t, opts, level.Summaries)
 	defer mustClose(t, s)
 	pos, intact := viewBytes(t, s)
 	transfer(t, s, s) // empties the caches

@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -18,8 +19,6 @@ const (
 	// MaxActionsPerKind limits the journal. Each kind has its own limit, so that frequent
 	// compactions do not displace the record of a replacement.
 	MaxActionsPerKind = 16
-	// autopilotLevel is the feature level from which members store the state of autopilot.
-	autopilotLevel = 1
 )
 
 // Autopilot is the replicated state of autopilot. It is immutable.
@@ -159,7 +158,7 @@ func (a *applier) recordReplacement(c *group.ConfigChange) {
 	if change.Autopilot == nil {
 		return
 	}
-	if a.level.load() < autopilotLevel {
+	if a.level.load() < level.Autopilot {
 		return // an older member ignores the field, and all members must store the same state
 	}
 	state := a.autopilot.load().withAction(change.Autopilot.Action)

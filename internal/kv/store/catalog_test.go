@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/util/level"
 )
 
 func TestCatalog(t *testing.T) {
@@ -24,7 +25,7 @@ func TestCatalog(t *testing.T) {
 	if err := set(0, 7, "early"); !errors.Is(err, ErrFeatureLevel) {
 		t.Errorf("at feature level 0: %v", err)
 	}
-	mustApply(t, s, upgradeTo(s, command.CatalogLevel))
+	mustApply(t, s, upgradeTo(s, level.Catalog))
 	if err := errors.Join(set(0, 7, "a"), set(1, 0, "b"), set(2, 7, "c")); err != nil {
 		t.Fatal(err)
 	}

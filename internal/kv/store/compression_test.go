@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/level"
 )
 
 // readEveryWay extends dump with the other readers of revision records.
@@ -59,7 +60,7 @@ func TestStoredCompressionIsInvisible(t *testing.T) {
 			t.Errorf("the stores differ %s", when)
 		}
 	}
-	both(upgradeTo(plain, command.CompressionLevel))
+	both(upgradeTo(plain, level.Compression))
 	for i := range 30 {
 		both(put(fmt.Sprint(i%20), strings.Repeat(fmt.Sprint("value", i), 100*(i+1))))
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/testutil/faultfs"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -33,7 +34,7 @@ func TestStateIsAPrefixAfterACrash(t *testing.T) {
 			defer mustClose(t, s)
 			want := map[group.Index]string{1: dump(t, s)}
 			if seed != 1 { // write summaries and the disk index
-				mustApply(t, s, upgradeTo(s, summaryLevel))
+				mustApply(t, s, upgradeTo(s, level.Summaries))
 				want[s.Position().Index] = dump(t, s)
 			}
 			places := make(map[group.Index]bool)
@@ -120,7 +121,7 @@ func TestCrashAtEachOperation(t *testing.T) {
 		after()
 		for i := range scale(40) {
 			if i == 3 { // write summaries and the disk index from here on
-				mustApply(t, s, upgradeTo(s, summaryLevel))
+				mustApply(t, s, upgradeTo(s, level.Summaries))
 				after()
 			}
 			crashStep(t, s, rng)

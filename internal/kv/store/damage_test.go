@@ -15,6 +15,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -74,7 +75,7 @@ func withVersions(t *testing.T, opts Options, level uint64) *Store {
 
 func TestCorruptionCostsOnlyWhatItTouches(t *testing.T) {
 	fs := simdisk.New(simdisk.Options{})
-	s := withVersions(t, tolerantOptions(fs), summaryLevel)
+	s := withVersions(t, tolerantOptions(fs), level.Summaries)
 	defer mustClose(t, s)
 	pos, intact := viewBytes(t, s)
 	transfer(t, s, s) // empties the caches
@@ -229,12 +230,12 @@ func TestSalvageListsItsLosses(t *testing.T) {
 		corrupt                string
 		values, lost, doubtful string
 	}{
-		{summaryLevel, "b-outdated", "a-cur b-cur c-cur d-cur", "", ""},
-		{summaryLevel, "b-current", "a-cur c-cur d-cur", "b", ""},
-		{summaryLevel, "a-current d-current", "b-cur c-cur", "a d", ""},
+		{level.Summaries, "b-outdated", "a-cur b-cur c-cur d-cur", "", ""},
+		{level.Summaries, "b-current", "a-cur c-cur d-cur", "b", ""},
+		{level.Summaries, "a-current d-current", "b-cur c-cur", "a d", ""},
 		// Without summaries, nothing shows which key a missing revision belongs to.
 		{1, "b-current", "a-cur b-out c-cur d-cur", "", "a b c"},
-		{summaryLevel, "peerURLs", "a-cur b-cur c-cur d-cur", "", "a b c d"},
+		{level.Summaries, "peerURLs", "a-cur b-cur c-cur d-cur", "", "a b c d"},
 	} {
 		fs := simdisk.New(simdisk.Options{})
 		s := withVersions(t, tolerantOptions(fs), c.level)
@@ -254,7 +255,7 @@ func TestSalvageListsItsLosses(t *testing.T) {
 
 func TestSalvageOfAMissingTable(t *testing.T) {
 	fs := vfs.NewMem()
-	s := withVersions(t, tolerantOptions(fs), summaryLevel)
+	s := withVersions(t, tolerantOptions(fs), level.Summaries)
 	mustApply(t, s, put("e", "later"))
 	mustFlush(t, s)
 	path, _ := fileWith(t, fs, "b-current")
@@ -269,7 +270,7 @@ func TestSalvageOfAMissingTable(t *testing.T) {
 
 func TestSalvageKeepsUsersThatWereNotFlushed(t *testing.T) {
 	fs := vfs.NewMem()
-	s := withVersions(t, tolerantOptions(fs), summaryLevel)
+	s := withVersions(t, tolerantOptions(fs), level.Summaries)
 	defer mustClose(t, s)
 	mustApply(t, s, &pb.InternalRaftRequest{AuthRoleAdd: &pb.AuthRoleAddRequest{Name: "late"}})
 	opts := Options{FS: fs, Dir: "salvaged", Deterministic: true}
@@ -291,7 +292,7 @@ func TestRecheckEndsAReadError(t *testing.T) {
 		fs := simdisk.New(simdisk.Options{})
 		opts := tolerantOptions(fs)
 		opts.OnCorruptOpen = func(error, group.Configuration) error { return nil }
-		s := withVersions(t, opts, summaryLevel)
+		s := withVersions(t, opts, level.Summaries)
 		transfer(t, s, s) // empties the caches
 		fs.SetHook(func(op simdisk.Op) error {
 			if op.Kind == simdisk.OpRead && strings.HasSuffix(op.Path, ".sst") {
@@ -363,7 +364,7 @@ func failOn(fs *simdisk.FS, suffix string, err error) {
 func TestUnreadableFileIsNeitherCorruptNorAbsent(t *testing.T) {
 	fs := simdisk.New(simdisk.Options{})
 	opts := tolerantOptions(fs)
-	s := withVersions(t, opts, summaryLevel)
+	s := withVersions(t, opts, level.Summaries)
 	if err := s.CopyMetadata(); err != nil {
 		t.Fatal(err)
 	}

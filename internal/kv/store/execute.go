@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/assert"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -246,9 +247,9 @@ func (a *applier) command(data []byte, needResponse bool) (proto.Message, error)
 	if err != nil {
 		return nil, err
 	}
-	level := a.level.load()
+	current := a.level.load()
 	switch {
-	case c.Block.Compressed != nil && level < command.CompressionLevel:
+	case c.Block.Compressed != nil && current < level.Compression:
 		// A member of a release without compression may remain, and rejects it with this error.
 		return nil, ErrUnknownCommand
 	case c.Term != 0 && c.Term != a.term:
@@ -266,14 +267,14 @@ func (a *applier) command(data []byte, needResponse bool) (proto.Message, error)
 	if isAuth {
 		return resp, authErr
 	}
-	if err := checkLevel(c, level); err != nil {
+	if err := checkLevel(c, current); err != nil {
 		return nil, err
 	}
 
 	a.block = c.Block
 	a.NextTxn()
 	// Below this level, an older member would store the changes without their attribution.
-	if level >= command.AttributionLevel {
+	if current >= level.Attribution {
 		a.Attribute(c.Attribution)
 	}
 	return a.execute(c, needResponse)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -34,7 +35,7 @@ func setCatalog(version uint64) *pb.InternalRaftRequest {
 func TestCommandChecks(t *testing.T) {
 	const otherTerm = 2
 	compressed := command.Compress(commands(t, put("k", strings.Repeat("value", 4000)))[0])
-	upgrade := command.EncodeUpgrade(command.Upgrade{Level: MaxFeatureLevel})
+	upgrade := command.EncodeUpgrade(command.Upgrade{Level: level.Max})
 	journal := autopilotCommand(t, command.ActionQuota, new(pb.InternalRaftRequest))
 	noSpace, corrupt := raiseAlarm(pb.AlarmType_NOSPACE), raiseAlarm(pb.AlarmType_CORRUPT)
 	inTerm := func(term group.Term) any {
@@ -52,7 +53,7 @@ func TestCommandChecks(t *testing.T) {
 		{name: "put", command: put("k", "v")},
 		{name: "undecodable", command: []byte{0xff}, want: ErrInvalidRequest},
 		{name: "compressed too early", level: 1, command: compressed, want: ErrUnknownCommand},
-		{name: "compressed", level: command.CompressionLevel, command: compressed},
+		{name: "compressed", level: level.Compression, command: compressed},
 		{name: "compression first", auth: true, command: compressed, want: ErrUnknownCommand},
 		{name: "own term", command: inTerm(testPosition.Term)},
 		{name: "other term", command: inTerm(otherTerm), want: ErrLeaderChanged},
@@ -69,7 +70,7 @@ func TestCommandChecks(t *testing.T) {
 		{name: "new user", command: authUser("u")},
 		{name: "existing user", auth: true, command: authUser("a"), want: auth.ErrUserAlreadyExist},
 		{name: "catalog too early", command: setCatalog(0), want: ErrFeatureLevel},
-		{name: "catalog", level: command.CatalogLevel, command: setCatalog(0)},
+		{name: "catalog", level: level.Catalog, command: setCatalog(0)},
 		{name: "auth before level", auth: true, command: setCatalog(0), want: auth.ErrUserEmpty},
 		{name: "autopilot too early", command: journal, want: ErrUnknownCommand},
 		{name: "autopilot", level: 1, command: journal},

@@ -5,13 +5,9 @@ import (
 	"fmt"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
-
-// MaxFeatureLevel is the highest feature level that this release supports. At level 0, members log,
-// store and send only what every release understands. Level 1 adds attribution, prefix quotas and
-// extensions of the replication protocol. docs/operations/upgrades.md lists the later levels.
-const MaxFeatureLevel = 5
 
 const (
 	// metaFormat is the key of one byte: formatVersion plus the feature level.
@@ -44,7 +40,7 @@ func (r *featureLevelRow) read(db pebbledb.Reader) error {
 		return fmt.Errorf("%w: cannot read the format record: %w", ErrDamaged, err)
 	}
 	defer closer.Close()
-	const newest = formatVersion + MaxFeatureLevel
+	const newest = formatVersion + level.Max
 	isSupported := len(format) == 1 && formatVersion <= format[0] && format[0] <= newest
 	if !isSupported {
 		return fmt.Errorf("%w: found format %v, but this binary supports formats up to %d: "+
@@ -63,11 +59,11 @@ func (a *applier) upgrade(u command.Upgrade) error {
 	case u.ConfigIndex != a.members.load().ConfigIndex:
 		// A member that the proposer has not checked may have joined.
 		return ErrMembershipChanged
-	case u.Level > MaxFeatureLevel:
+	case u.Level > level.Max:
 		// The other members accept the upgrade, so a rejection would make this one diverge.
 		return fatal(fmt.Errorf("%w: the cluster is at feature level %d, but this binary supports "+
 			"only level %d: run the Kvorum version that the other members run", ErrNewerFormat,
-			u.Level, MaxFeatureLevel))
+			u.Level, level.Max))
 	}
 	a.level.set(u.Level)
 	a.Roll([]byte(metaFormat), formatRecord(u.Level))

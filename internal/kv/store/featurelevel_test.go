@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -43,7 +44,7 @@ func TestUnsupportedFeatureLevelStopsTheMember(t *testing.T) {
 	pos := s.Position()
 	pos.Index++
 	entry := group.Entry{Index: pos.Index, Commands: commands(t, put("k", "v"))}
-	entry.Commands = append(entry.Commands, upgradeTo(s, MaxFeatureLevel+1))
+	entry.Commands = append(entry.Commands, upgradeTo(s, level.Max+1))
 	if err := s.Apply([]group.Entry{entry}, pos); !errors.Is(err, ErrNewerFormat) {
 		t.Errorf("got %v, want ErrNewerFormat", err)
 	}
@@ -89,11 +90,11 @@ func TestCompressedCommands(t *testing.T) {
 	defer mustClose(t, a)
 	defer mustClose(t, b)
 	for _, s := range []*Store{a, b} {
-		mustApply(t, s, upgradeTo(s, command.CompressionLevel-1))
+		mustApply(t, s, upgradeTo(s, level.Compression-1))
 		if err := apply(t, s, compressed)[0].Err; !errors.Is(err, ErrUnknownCommand) {
 			t.Errorf("below the feature level, got %v", err)
 		}
-		mustApply(t, s, upgradeTo(s, command.CompressionLevel))
+		mustApply(t, s, upgradeTo(s, level.Compression))
 	}
 	mustApply(t, a, large)
 	mustApply(t, b, compressed)

@@ -7,6 +7,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -150,12 +151,12 @@ func (i *Import) Auth(t auth.Table) error {
 }
 
 // SetFeatureLevel sets the feature level, which is 0 by default.
-func (i *Import) SetFeatureLevel(level uint64) error {
-	if level > MaxFeatureLevel {
+func (i *Import) SetFeatureLevel(to uint64) error {
+	if to > level.Max {
 		return fmt.Errorf("%w: it is at feature level %d, but this binary supports only level %d: "+
-			"run the newer Kvorum version that wrote it", ErrNewerFormat, level, MaxFeatureLevel)
+			"run the newer Kvorum version that wrote it", ErrNewerFormat, to, level.Max)
 	}
-	i.level = level
+	i.level = to
 	return nil
 }
 

@@ -5,13 +5,11 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
-	// summaryLevel is the feature level from which the store writes key summaries; see
-	// mvcc.State.Summarize. An older release would prune records without updating them.
-	summaryLevel = 2
 	// indexPauseFactor is the ratio of the pause after a step to the time that it took. It applies
 	// to summaries of existing data, after an upgrade or a restore, and to merges of runs.
 	// There is no pause while the work lags behind new writes.
@@ -190,5 +188,5 @@ func (ix *indexer) announceDiskIndex(g *generation) {
 // isSummaryDue reports whether g needs a summary and may have one. It uses the feature level of g
 // rather than the store's, because a snapshot may have replaced g since it was acquired.
 func (ix *indexer) isSummaryDue(g *generation) bool {
-	return g.state.SummaryDue() && g.tables().level.load() >= summaryLevel
+	return g.state.SummaryDue() && g.tables().level.load() >= level.Summaries
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/assert"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
@@ -70,7 +71,7 @@ func (a *applier) leaseGrant(r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, e
 		return nil, ErrLeaseExists
 	}
 	// An older member stores and hashes the record without the index.
-	if a.level.load() >= lease.GrantIndexLevel {
+	if a.level.load() >= level.GrantIndex {
 		l.GrantIndex = a.index
 	}
 	if err := a.leases.put(l); err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/group"
@@ -119,7 +120,7 @@ func newStorageRun(t *testing.T, seed uint64, reached map[string]int) *storageRu
 	r.store = mustCreate(t, r.options())
 	r.must(r.store.CopyMetadata())
 	if seed%4 != 2 {
-		r.apply(commands(t, upgradeTo(r.store, MaxFeatureLevel)))
+		r.apply(commands(t, upgradeTo(r.store, level.Max)))
 	}
 	return r
 }
@@ -247,7 +248,7 @@ func (r *storageRun) write() {
 	encoded := commands(r.t, requests...)
 	for i, c := range encoded {
 		if len(c) >= command.MinCompressedBytes &&
-			r.peer.FeatureLevel() >= command.CompressionLevel {
+			r.peer.FeatureLevel() >= level.Compression {
 			encoded[i] = command.Compress(c)
 		}
 	}

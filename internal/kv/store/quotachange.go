@@ -10,6 +10,7 @@ import (
 	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
@@ -47,7 +48,7 @@ func (a *applier) changeQuota(c *command.QuotaChange) (proto.Message, error) {
 	limits := Quota{Prefix: c.Prefix, MaxKeys: c.MaxKeys, MaxBytes: c.MaxBytes}
 	// A prefix may already be far above its new limit. Its objects must remain deletable, so
 	// allowsDeletion then measures from the current size.
-	if a.level.load() >= quotaDeletionLevel && c.MaxBytes > 0 {
+	if a.level.load() >= level.QuotaDeletion && c.MaxBytes > 0 {
 		if used := a.quotas.usageOf(c.Prefix, a.Writer).Bytes; used > c.MaxBytes {
 			limits.initialBytes = used
 		}
@@ -146,7 +147,7 @@ func (t *quotaTable) importQuota(q Quota, w *mvcc.Writer) error {
 	if c.Deletes() || q.ID < 0 {
 		return ErrInvalidQuota
 	}
-	q.initialBytes = 0 // the database may be below quotaDeletionLevel
+	q.initialBytes = 0 // the database may be below level.QuotaDeletion
 	_, err := t.set(q, w)
 	return err
 }

@@ -13,10 +13,8 @@ import (
 // removed. If a full quota rejected these writes, nothing could free its space.
 //
 // Any client can forge such a write, so they may raise the usage only to about twice the limit. The
-// rules are part of quotaDeletionLevel, and must not change within it.
+// rules are part of level.QuotaDeletion, and must not change within it.
 const (
-	// quotaDeletionLevel is the feature level from which quotas accept these writes.
-	quotaDeletionLevel = 2
 	// maxDeletionGrowthBytes limits the growth of an object that is marked for deletion.
 	maxDeletionGrowthBytes = 4 << 10
 	// maxEncryptedGrowthBytes limits the growth of an encrypted object, whose mark is not visible.

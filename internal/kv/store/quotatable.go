@@ -41,7 +41,7 @@ type Quota struct {
 	// has increased the usage since. It is not replicated.
 	RejectedGrowth mvcc.Usage
 	// initialBytes is the size of the keys when the limits were set, if it was above MaxBytes. It
-	// is 0 before quotaDeletionLevel.
+	// is 0 before level.QuotaDeletion.
 	initialBytes int64
 }
 

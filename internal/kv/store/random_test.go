@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -58,7 +59,7 @@ func newScript(t *testing.T, d draws) *script {
 		s.stores[i] = mustCreate(t, s.opts[i])
 	}
 	if d.IntN(3) > 0 {
-		upgrade := commands(t, upgradeTo(s.stores[0], MaxFeatureLevel))
+		upgrade := commands(t, upgradeTo(s.stores[0], level.Max))
 		s.log = []group.Entry{{Index: 2, Term: 1, Commands: upgrade}}
 		s.play(0, 0)
 		s.play(1, 0)

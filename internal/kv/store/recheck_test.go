@@ -6,13 +6,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 func TestRecheckKeepsScrubbedCorruptionAfterAReadErrorHasPassed(t *testing.T) {
 	fs := simdisk.New(simdisk.Options{})
-	s := withVersions(t, tolerantOptions(fs), summaryLevel)
+	s := withVersions(t, tolerantOptions(fs), level.Summaries)
 	defer mustClose(t, s)
 	transfer(t, s, s) // empties the caches
 	mustApply(t, s, put("e", markedValue("in-another-table")))

@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -86,9 +87,9 @@ func (r *SalvageResult) takeLaterAuth(g *generation, pos group.Position) error {
 	if !r.LaterAuth {
 		return nil
 	}
-	// The upgrade to SignOutLevel may be in the lost part of the Raft log, and a database must have
+	// The upgrade to level.SignOuts may be in the lost part of the Raft log, and a database must have
 	// no record above its level.
-	if g.tables().level.load() < auth.SignOutLevel {
+	if g.tables().level.load() < level.SignOuts {
 		delete(r.copied, auth.SignOutKey)
 	}
 	if err := g.db.DeleteRange([]byte(auth.RecordPrefix), []byte(auth.RecordEnd)); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -508,4 +509,4 @@ func signed(line string) []byte {
 }
 
 // newerFormat is the format record of the next feature level.
-var newerFormat = string(formatRecord(MaxFeatureLevel + 1))
+var newerFormat = string(formatRecord(level.Max + 1))

@@ -16,6 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -54,13 +55,13 @@ func TestSummariesWaitForTheFeatureLevel(t *testing.T) {
 			opts.Deterministic, opts.SummaryBytes = false, summaryBytes
 			s := mustCreate(t, opts)
 			defer mustClose(t, s)
-			mustApply(t, s, upgradeTo(s, summaryLevel-1))
+			mustApply(t, s, upgradeTo(s, level.Summaries-1))
 			putLargeValues(t, s)
 			time.Sleep(time.Second)
 			if countDerived(t, s) != 0 {
 				t.Fatal("summaries were written below their feature level")
 			}
-			mustApply(t, s, upgradeTo(s, summaryLevel))
+			mustApply(t, s, upgradeTo(s, level.Summaries))
 			stores[i] = s
 		}
 		time.Sleep(time.Second)
@@ -79,7 +80,7 @@ func TestSummariesWaitForTheFeatureLevel(t *testing.T) {
 func TestSnapshotIncludesSummaries(t *testing.T) {
 	from, opts := mustCreate(t, testOptions(vfs.NewMem())), testOptions(vfs.NewMem())
 	defer mustClose(t, from)
-	mustApply(t, from, upgradeTo(from, summaryLevel))
+	mustApply(t, from, upgradeTo(from, level.Summaries))
 	putLargeValues(t, from)
 	to := mustCreate(t, opts)
 	transfer(t, from, to)
@@ -100,7 +101,7 @@ func storeWithHistory(t *testing.T, opts Options) *Store {
 			Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: fmt.Append(nil, i)}},
 		})
 	}
-	mustApply(t, s, upgradeTo(s, summaryLevel), txn)
+	mustApply(t, s, upgradeTo(s, level.Summaries), txn)
 	mustApply(t, s, &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
 	mustApply(t, s, put("k", "v"))
 	return s

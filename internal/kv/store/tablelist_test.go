@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/membershippb"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -60,7 +61,7 @@ func applyMemberChange(t *testing.T, s *Store, change MemberChange) {
 
 // tableChanges has a way to change each field of tables.
 var tableChanges = map[string]func(*testing.T, *Store){
-	"level":   func(t *testing.T, s *Store) { mustApply(t, s, upgradeTo(s, MaxFeatureLevel)) },
+	"level":   func(t *testing.T, s *Store) { mustApply(t, s, upgradeTo(s, level.Max)) },
 	"members": func(t *testing.T, s *Store) { applyMemberChange(t, s, MemberChange{Lineage: "l"}) },
 	"alarms":  func(t *testing.T, s *Store) { mustApply(t, s, raiseAlarm(pb.AlarmType_NOSPACE)) },
 	"downgrade": func(t *testing.T, s *Store) {
@@ -79,7 +80,7 @@ var tableChanges = map[string]func(*testing.T, *Store){
 	"revocations": func(t *testing.T, s *Store) {
 		req, r := new(pb.InternalRaftRequest), &command.Revocations{Lists: [][]byte{{1}}}
 		command.SetExtension(req, command.Extension{Revocations: r})
-		mustApply(t, s, upgradeTo(s, command.RevocationsLevel))
+		mustApply(t, s, upgradeTo(s, level.Revocations))
 		mustApply(t, s, req)
 	},
 }
@@ -102,7 +103,7 @@ func TestEveryTableIsPublishedAndStored(t *testing.T) {
 			opts.CatalogChanged = func() { announced += "catalog " }
 			opts.OnCorruptOpen = func(cause error, _ group.Configuration) error { return cause }
 			_, err := CreateFrom(opts, testPosition, testMembers, 0, false, func(i *Import) error {
-				i.level = command.CatalogLevel
+				i.level = level.Catalog
 				return i.MarkMigrated(MigrationInfo{Index: 1})
 			})
 			if err != nil {

@@ -1,15 +1,14 @@
 package store
 
 import (
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 const (
-	// metaWitness holds MemberTable.Witness as JSON. It exists only from witnessLevel.
+	// metaWitness holds MemberTable.Witness as JSON. It exists only from level.Witness.
 	metaWitness = "mwitness"
-	// witnessLevel is the feature level from which members store the setting.
-	witnessLevel = 1
 )
 
 // WitnessSetting names the location of the cluster's witness. See witnessctl.Setting, which has the
@@ -26,7 +25,7 @@ func (s *Store) checkWitness(w *WitnessSetting) error {
 	switch {
 	case w == nil:
 		return nil
-	case s.FeatureLevel() < witnessLevel:
+	case s.FeatureLevel() < level.Witness:
 		// An older member would ignore the setting, and store another member table.
 		return ErrFeatureLevel
 	case len(w.Location) > maxURLBytes || len(w.Previous) > maxURLBytes:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/watch"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -16,7 +17,7 @@ func TestHistoryDecompressesOnlyWatchedValues(t *testing.T) {
 	m := newMember(t, watch.Options{RingBytes: 1})
 	value := func(n int) string { return strings.Repeat(fmt.Sprintf("%010d", n), valueBytes/10) }
 	commands := [][]byte{command.EncodeUpgrade(command.Upgrade{
-		Level: command.CompressionLevel, ConfigIndex: m.MemberTable().ConfigIndex,
+		Level: level.Compression, ConfigIndex: m.MemberTable().ConfigIndex,
 	})}
 	for n := range keys {
 		b, err := command.Encode(putRequest(fmt.Sprint(n), value(n)))

@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/transport"
@@ -61,7 +62,7 @@ type Handshaker struct {
 
 // Configure makes a transport call the Handshaker, and announce this member's peer URLs.
 func (h *Handshaker) Configure(c *transport.Config, peerURLs []string) {
-	c.Disk, c.Level, c.Address = h.Local.Disk(), store.MaxFeatureLevel, strings.Join(peerURLs, " ")
+	c.Disk, c.Level, c.Address = h.Local.Disk(), level.Max, strings.Join(peerURLs, " ")
 	c.Knows, c.Began, c.DiskOf = h.configAndLineage, h.EncodeInitialState, h.diskOf
 	c.Admit, c.Sought, c.Refused = h.admit, h.checkOwnDisk, h.handleRejection
 }

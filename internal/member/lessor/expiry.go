@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -148,7 +149,7 @@ func (l *Lessor) retryInTerm(ctx context.Context, f func() error) bool {
 // order proposes a command that is valid only in the leader's term, which the extension specifies.
 func (l *Lessor) order(ctx context.Context, req *pb.InternalRaftRequest,
 	o command.Extension) error {
-	if l.member.Store().FeatureLevel() < lease.GrantIndexLevel {
+	if l.member.Store().FeatureLevel() < level.GrantIndex {
 		o.GrantIndexes = nil
 	}
 	command.SetExtension(req, o)

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -25,7 +26,7 @@ const maxHandoverLeases = 10_000
 func (l *Lessor) endTerm(ctx context.Context, term group.Term) {
 	now := l.member.Leadership()
 	transferred := now.Transferred == term && now.Term == term+1
-	if !transferred || l.member.Store().FeatureLevel() < lease.HandoverLevel {
+	if !transferred || l.member.Store().FeatureLevel() < level.LeaseHandover {
 		l.tracker.Expirer.Stop()
 		return
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -55,7 +56,7 @@ func (g storeGroup) State() witnessctl.State {
 	return witnessctl.State{
 		Config: table.Config, ConfigIndex: table.ConfigIndex,
 		Setting:   (*witnessctl.Setting)(table.Witness),
-		Supported: g.FeatureLevel() >= 1,
+		Supported: g.FeatureLevel() >= level.Witness,
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/lessor"
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -66,7 +67,7 @@ type Sources struct {
 // features returns the cluster's feature level and this member's support for higher ones.
 func (s *Sources) features() memberspb.Features {
 	return memberspb.Features{
-		Level: s.Local.FeatureLevel(), Supported: store.MaxFeatureLevel, Hold: s.HoldUpgrade,
+		Level: s.Local.FeatureLevel(), Supported: level.Max, Hold: s.HoldUpgrade,
 	}
 }
 

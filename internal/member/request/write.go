@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/access"
 	"github.com/kvorum/kvorum/internal/raft/engine"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -116,7 +117,7 @@ func (w *pendingWrite) propose(by *pb.RequestHeader) error {
 			p.local.MaxRequestBytes())
 	}
 	if len(data) >= command.MinCompressedBytes &&
-		p.cfg.Store.FeatureLevel() >= command.CompressionLevel {
+		p.cfg.Store.FeatureLevel() >= level.Compression {
 		data = command.Compress(data)
 	}
 	w.proposal, err = p.local.Submit(data, &w.storage)
@@ -253,7 +254,7 @@ type withHeader interface{ GetHeader() *pb.ResponseHeader }
 // change keys, or if the feature level does not allow attribution yet.
 func (w *pendingWrite) appendSource(b []byte, by *pb.RequestHeader) []byte {
 	cause, changesKeys := command.OperationOf(w.req).Cause()
-	if !changesKeys || w.pipeline.cfg.Store.FeatureLevel() < command.AttributionLevel {
+	if !changesKeys || w.pipeline.cfg.Store.FeatureLevel() < level.Attribution {
 		return b
 	}
 	source := attribution.Source{Time: time.Now(), Cause: cause}

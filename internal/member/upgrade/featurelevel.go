@@ -6,14 +6,14 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
-	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/monitor"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 )
 
 // The feature level gates everything that an older release would not understand; see
-// store.MaxFeatureLevel. A member proposes the lowest level that the members support, provided that
+// level.Max. A member proposes the lowest level that the members support, provided that
 // all of them respond and none runs with --hold-upgrade. The leader checks periodically, and every
 // member checks when it starts, so the level rises as soon as the last member has been upgraded.
 
@@ -38,7 +38,7 @@ func (c *Coordinator) DecideFirstLevel(ctx context.Context) {
 func (c *Coordinator) RaiseFeatureLevel(ctx context.Context) (settled bool) {
 	// Read the configuration index first: if the membership changes later, the command is rejected.
 	want := command.Upgrade{
-		Level: store.MaxFeatureLevel, ConfigIndex: c.Local.MemberTable().ConfigIndex,
+		Level: level.Max, ConfigIndex: c.Local.MemberTable().ConfigIndex,
 	}
 	if c.MaxLevel != nil {
 		want.Level = min(want.Level, c.MaxLevel())

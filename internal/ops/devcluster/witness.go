@@ -8,6 +8,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/witness"
 )
@@ -67,5 +68,5 @@ func (l *layout) witnessLocation(dir string) string {
 // reaches it shortly after its first election.
 func isUpgraded(s *pb.StatusResponse) bool {
 	f, _ := memberspb.FeaturesOf(s)
-	return f.Level >= 1
+	return f.Level >= level.Witness
 }

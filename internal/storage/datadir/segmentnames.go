@@ -9,10 +9,6 @@ import (
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
-// SegmentNamesLevel is the feature level from which Raft log segments are named *.seg, so that a
-// cleanup of *.log files deletes no data. An open log renames its own segments.
-const SegmentNamesLevel = 4
-
 // RenameClosedLogs applies raftlog.RenameSegments to every Raft log at or below path, which is the
 // data directory of a stopped member or one of the OldCopies. It skips a directory in use.
 func RenameClosedLogs(fs vfs.FS, path string) error {

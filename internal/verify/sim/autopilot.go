@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/autopilot"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/verify/history"
 	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/core"
@@ -37,7 +38,7 @@ func (p pilot) schedule() {
 			return
 		}
 		s := m.users.(statemachine.StoreMachine).Store
-		if p.check(m, s); s.FeatureLevel() < 1 {
+		if p.check(m, s); s.FeatureLevel() < level.Autopilot {
 			return
 		}
 		p.replace(m, s)

@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/verify/history"
 	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/group"
@@ -66,7 +67,7 @@ func (w *world) attribute(r *request) {
 // member, it does so for commands of any size.
 func (w *world) compress(m *member, r *request) {
 	s, ok := m.users.(statemachine.StoreMachine)
-	if !ok || s.FeatureLevel() < command.CompressionLevel {
+	if !ok || s.FeatureLevel() < level.Compression {
 		return
 	}
 	size := len(r.command)
@@ -195,7 +196,7 @@ func (g tenantAdmin) draw(m *member) []byte {
 	case n == 0 || n < 4 && model.level == 0 || n == 1 && model.level == 1:
 		config := pick(w.rng, m.driver.Position().ConfigIndex, m.driver.Position().ConfigIndex, 0)
 		return command.EncodeUpgrade(command.Upgrade{
-			Level: min(model.level+1, store.MaxFeatureLevel), ConfigIndex: config,
+			Level: min(model.level+1, level.Max), ConfigIndex: config,
 		})
 	case n < 6:
 		q.MaxKeys = w.rng.Int64N(int64(w.profile.keys) + 1)

@@ -13,8 +13,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/internal/verify/faultlab"
 	"github.com/kvorum/kvorum/replica"
@@ -256,7 +256,7 @@ func upgrade(r *run) {
 	for _, i := range r.rng.Perm(len(r.Members)) {
 		r.restartAs(r.Members[i], r.kvorum)
 	}
-	r.AwaitMetric("kvorum_feature_level", store.MaxFeatureLevel)
+	r.AwaitMetric("kvorum_feature_level", level.Max)
 }
 
 // restartAs shuts a member down gracefully, and starts it with another executable.

@@ -18,7 +18,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/test/harness"
 )
@@ -115,7 +115,7 @@ func TestOperatorNeedsNoTenantKey(t *testing.T) {
 	r := newRoot(t, harness.Config{Size: 2, Security: harness.MutualTLS})
 	r.Members[0].Flags = append(r.Members[0].Flags, "--audit-log="+r.file("audit"))
 	r.start()
-	r.AwaitMetric("kvorum_feature_level", store.MaxFeatureLevel)
+	r.AwaitMetric("kvorum_feature_level", level.Max)
 	r.Members = r.Members[:1] // so that every request is passed to the other machine
 	r.create("a --machines=m2 --client-name=first --quota=1MiB")
 	secure, asFirst := r.certificate("first")

@@ -15,10 +15,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
-	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/ops/clusterops"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
@@ -54,7 +54,7 @@ func TestFleet(t *testing.T) {
 	f.phase("installation", f.install)
 	f.phase("rolling upgrade", func() {
 		f.restartEach(func(m *harness.Member) { m.Program[0] = harness.Program(t, "kvorum") })
-		f.AwaitMetric("kvorum_feature_level", store.MaxFeatureLevel)
+		f.AwaitMetric("kvorum_feature_level", level.Max)
 	})
 	f.phase("new disks", func() { f.restartEach(func(m *harness.Member) { f.Wipe(m) }) })
 	lost := f.Members[0]

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
@@ -13,7 +13,7 @@ func TestRestoreInPlace(t *testing.T) {
 	t.Parallel()
 	r := newRoot(t, harness.Config{Size: 1})
 	r.start("--archive=" + r.file("archive"))
-	r.AwaitMetric("kvorum_feature_level", store.MaxFeatureLevel)
+	r.AwaitMetric("kvorum_feature_level", level.Max)
 	at := " --endpoints=" + r.create("a --quota=7MiB")
 	r.succeeds("put k first"+at, "")
 	r.succeeds("put k second"+at, "")
@@ -58,7 +58,7 @@ func TestAuthenticatedRootOpensNoFurtherCluster(t *testing.T) {
 	t.Parallel()
 	r := newRoot(t, harness.Config{Size: 1})
 	r.start("--archive=" + r.file("archive"))
-	r.AwaitMetric("kvorum_feature_level", store.MaxFeatureLevel)
+	r.AwaitMetric("kvorum_feature_level", level.Max)
 	at := " --endpoints=" + r.create("a")
 	r.succeeds("put k first"+at, "")
 	r.succeeds("put k second"+at, "")

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
+	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
@@ -87,9 +87,9 @@ func upgrade(t *testing.T, old, now string, oldLevel float64) {
 		w.compact(c)
 	}
 	awaitNewestVersion(first)
-	c.AwaitMetric(levelMetric, store.MaxFeatureLevel)
+	c.AwaitMetric(levelMetric, level.Max)
 	awaitWrites()
-	if oldLevel < store.MaxFeatureLevel {
+	if oldLevel < level.Max {
 		expectRejected(first, old)
 	} else { // without a new level, a rollback remains possible
 		replace(first, old)
