@@ -26,7 +26,8 @@ func restrictHint(cmd *cobra.Command, err error) error {
 	return cmdutil.HintedError{Err: err, Hint: hint}
 }
 
-// explainFlag is cmdutil.SuggestFlag, but also recognizes a member's flag that is passed to "kvorum up".
+// explainFlag is cmdutil.SuggestFlag, but also recognizes a member's flag that is passed to "kvorum
+// up".
 func explainFlag(cmd *cobra.Command, err error) error {
 	return cmdutil.SuggestFlag(cmd, err, func(name string) string {
 		f := config.Lookup(name)

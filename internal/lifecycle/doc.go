@@ -1,11 +1,3 @@
-// Package lifecycle reads the Kubernetes StatefulSet that runs a cluster, to determine which
-// members should exist. Pods and members are both named NAME-0, NAME-1 and so on. A pod whose
-// ordinal is outside the replica range has been scaled down, and its member must leave the cluster.
-//
-// Each query is one GET request to the Kubernetes API with the pod's service account, which needs
-// only the "get" permission on this object and on the second pod's volume claim. The package
-// modifies nothing and starts no goroutines.
-//
 // Package lifecycle decides what a starting member does. Servers, pods and the members of logical
 // clusters all repeat the same three steps, until the member runs or has been refused:
 //
@@ -28,6 +20,16 @@
 //
 // [Decide] asserts those that protect data, and refuses the start if its own plan breaks one.
 //
-// The package has no goroutines or clocks. docs/internals/decisions/0028-startup-plan.md explains
-// the design.
+// # Kubernetes
+//
+// A StatefulSet reads the Kubernetes StatefulSet that runs a cluster, to determine which members
+// should exist. Pods and members are both named NAME-0, NAME-1 and so on. A pod whose ordinal is
+// outside the replica range has been scaled down, and its member must leave the cluster.
+//
+// Each query is one GET request to the Kubernetes API with the pod's service account, which needs
+// only the "get" permission on this object and on the second pod's volume claim. It modifies
+// nothing.
+//
+// The package has no goroutines, and Decide has no clock.
+// docs/internals/decisions/0028-startup-plan.md explains the design.
 package lifecycle

@@ -41,8 +41,8 @@ type StatefulSet struct {
 	api, dir string
 }
 
-// NewStatefulSet returns the StatefulSet with the given name, which must contain the pod named member. It
-// sends no request.
+// NewStatefulSet returns the StatefulSet with the given name, which must contain the pod named
+// member. It sends no request.
 func NewStatefulSet(name, member string) (*StatefulSet, error) {
 	s := &StatefulSet{name: name, dir: accountDir}
 	var ok bool

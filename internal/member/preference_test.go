@@ -25,7 +25,9 @@ func transfers(seconds int, offers func(second int) []members.LeadershipOffer) (
 func TestOffersOfAPreferredLeader(t *testing.T) {
 	good := members.LeadershipOffer{From: 2, Priority: 5, Term: 1, CaughtUp: true}
 	// except returns good, but changed during the given seconds.
-	except := func(from, to int, change func(*members.LeadershipOffer)) func(int) []members.LeadershipOffer {
+	except := func(
+		from, to int, change func(*members.LeadershipOffer),
+	) func(int) []members.LeadershipOffer {
 		return func(second int) []members.LeadershipOffer {
 			o := good
 			if second >= from && second <= to {

@@ -162,8 +162,8 @@ func (s *starter) resolveBySRV(ctx context.Context) error {
 	return nil
 }
 
-// observeSRVAmbiguity returns lifecycle.Founding.Ambiguous. A connection is enough to detect another
-// member on this host, which serves no request while it waits for this one.
+// observeSRVAmbiguity returns lifecycle.Founding.Ambiguous. A connection is enough to detect
+// another member on this host, which serves no request while it waits for this one.
 func (s *starter) observeSRVAmbiguity(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, bootstrap.ProbeTimeout)
 	defer cancel()

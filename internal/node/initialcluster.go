@@ -19,7 +19,9 @@ import (
 
 // founderSlot looks up a member whose flags would bootstrap a cluster. If they describe a different
 // one, a majority of such members would form a second, empty cluster at the same addresses.
-func (e joiner) founderSlot(ctx context.Context, cluster *bootstrap.Cluster) (lifecycle.Slot, error) {
+func (e joiner) founderSlot(
+	ctx context.Context, cluster *bootstrap.Cluster,
+) (lifecycle.Slot, error) {
 	own, listed := e.ownURLs(), false
 	slot, slotErr := bootstrap.FindSlot(cluster, e.Server.Name, own)
 	for _, m := range cluster.Members {

@@ -60,7 +60,8 @@ func (e joiner) usesEtcdProtocol(
 	if !etcd {
 		return false, nil
 	}
-	if err := migration.PreflightOf(e.Server, e.MigrationMemory).CheckJoin(ctx, members); err != nil {
+	preflight := migration.PreflightOf(e.Server, e.MigrationMemory)
+	if err := preflight.CheckJoin(ctx, members); err != nil {
 		return false, &usage.Error{Err: err}
 	}
 	return true, nil

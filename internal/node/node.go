@@ -60,7 +60,7 @@ func Reopen(ctx context.Context, cfg Config, last lifecycle.Failure) (_ *Node, e
 	clientTLS, peerTLS, err := cfg.loadTLS(time.Now())
 	if err == nil {
 		err = cmp.Or(datadir.CheckNotHost(cfg.Server.FS, cfg.Server.DataDir),
-			cfg.revocationSettings().CheckRestored(cfg.Server.FS, cfg.Server.DataDir))
+			cfg.checkRestoredRevocations())
 	}
 	if err != nil {
 		closeListeners(cfg.ClientListeners, cfg.PeerListeners)

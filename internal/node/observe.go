@@ -226,7 +226,9 @@ func (s *starter) observeSlot(ctx context.Context, o *observation, cluster *boot
 		return
 	}
 	slot, err := bootstrap.FindSlot(cluster, s.Server.Name, s.ownURLs())
-	c := lifecycle.Cluster{Slot: lifecycle.Mismatch, Err: bootstrapError(err), Quorum: cluster.Quorum}
+	c := lifecycle.Cluster{
+		Slot: lifecycle.Mismatch, Err: bootstrapError(err), Quorum: cluster.Quorum,
+	}
 	switch {
 	case s.joining != 0 && s.joining != cluster.ID:
 		c.Err = fmt.Errorf("discovered two running clusters, %x and %x at %s: correct --join or "+

@@ -51,7 +51,8 @@ func TestReadErrorAfterSetAside(t *testing.T) {
 		s := newStarter(fault.On(fs))
 		s.observeDisk(lifecycle.Failure{})
 		plan := lifecycle.Decide(s.observe(t.Context()).Facts)
-		if plan.Action != lifecycle.Wait && (plan.Action != lifecycle.Refuse || fault.Err() == nil) {
+		if plan.Action != lifecycle.Wait &&
+			(plan.Action != lifecycle.Refuse || fault.Err() == nil) {
 			t.Errorf("%v: %v", fault.Err(), plan)
 		}
 	}

@@ -30,13 +30,14 @@ type peerJoinResponse struct {
 
 // withPeerJoin adds peerJoinPath to the peer handler of a running member.
 func withPeerJoin(member *member.Server, next http.Handler) http.Handler {
-	join := netutil.GuardOrigin(bootstrap.JSONHandler(func(ctx context.Context, urls []string) peerJoinResponse {
+	add := func(ctx context.Context, urls []string) peerJoinResponse {
 		resp, err := member.Cluster.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: urls})
 		if err != nil {
 			return peerJoinResponse{Error: err.Error(), Denied: member.Local.AuthEnabled()}
 		}
 		return peerJoinResponse{ID: resp.Member.ID, Members: membersOf(resp.Members)}
-	}))
+	}
+	join := netutil.GuardOrigin(bootstrap.JSONHandler(add))
 	servesClients := func(m store.Member) bool { return len(m.ClientURLs) > 0 }
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost && r.URL.Path == peerJoinPath &&

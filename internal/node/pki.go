@@ -39,3 +39,7 @@ func (c *Config) revocationSettings() pki.Settings {
 	}
 	return settings
 }
+
+func (c *Config) checkRestoredRevocations() error {
+	return c.revocationSettings().CheckRestored(c.Server.FS, c.Server.DataDir)
+}

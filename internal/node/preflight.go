@@ -37,7 +37,7 @@ func (c Config) Preflight(ctx context.Context) (notes []string, err error) {
 		return nil, err
 	}
 	if err := cmp.Or(datadir.CheckNotHost(c.Server.FS, c.Server.DataDir),
-		c.checkMarker(), c.revocationSettings().CheckRestored(c.Server.FS, c.Server.DataDir)); err != nil {
+		c.checkMarker(), c.checkRestoredRevocations()); err != nil {
 		return nil, err
 	}
 	id, err := c.Server.CheckOpen(c.hasEtcdData())

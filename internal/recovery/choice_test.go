@@ -17,7 +17,9 @@ func TestDecisionOnTheNewestSource(t *testing.T) {
 		return &Source{Report: Report{State: Stopped, Term: term, Index: index, Revision: revision}}
 	}
 	archive := func(term, index uint64, revision int64) *Source {
-		return &Source{Report: Report{State: Restorable, Term: term, Index: index, Revision: revision}}
+		return &Source{
+			Report: Report{State: Restorable, Term: term, Index: index, Revision: revision},
+		}
 	}
 	for name, c := range map[string]struct{ older, newer *Source }{
 		"a longer log":                     {member(2, 10, 9), member(2, 11, 1)},
@@ -30,7 +32,9 @@ func TestDecisionOnTheNewestSource(t *testing.T) {
 		"a later term than the archive":    {archive(2, 10, 9), member(3, 10, 9)},
 		"both from after a restore":        {member(2, 10, bump+9), member(2, 11, bump+1)},
 		"many unapplied entries":           {member(2, 10, bump/2), member(2, 11, 0)},
-		"a corrupt member":                 {&Source{Report: Report{State: Unusable, Term: 9}}, member(2, 5, 1)},
+		"a corrupt member": {
+			&Source{Report: Report{State: Unusable, Term: 9}}, member(2, 5, 1),
+		},
 	} {
 		for _, sources := range [][]*Source{{c.older, c.newer}, {c.newer, c.older}} {
 			if got := (&Survey{Sources: sources}).Newest(); got != c.newer {
@@ -46,8 +50,11 @@ func TestDecisionKeepsCommittedEntries(t *testing.T) {
 	member := func(name string, committed group.Index, epochs ...history.Epoch) *Source {
 		h := &history.History{Epochs: epochs, Committed: committed}
 		return &Source{
-			Report: Report{Name: name, State: Stopped, Term: uint64(h.Last().Term), Index: uint64(h.Last().Index)},
-			facts:  facts{history: h},
+			Report: Report{
+				Name: name, State: Stopped, Term: uint64(h.Last().Term),
+				Index: uint64(h.Last().Index),
+			},
+			facts: facts{history: h},
 		}
 	}
 	second := func(last group.Index) history.Epoch {

@@ -92,7 +92,8 @@ type condition int
 
 const (
 	sound condition = iota
-	// removed and alarmed have intact files, which --from selects. A CORRUPT alarm names the latter.
+	// removed and alarmed have intact files, which --from selects. A CORRUPT alarm names the
+	// latter.
 	removed
 	alarmed
 	// corruptDatabase has an intact identity and Raft log. It requires --salvage.

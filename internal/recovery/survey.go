@@ -91,8 +91,11 @@ func Inspect(ctx context.Context, o Options) (*Survey, error) {
 		Empty: datadir.CheckNew(vfs.Default, o.DataDir) == nil, Rehearsal: o.Rehearsal, options: o,
 	}
 	if s.Empty {
-		s.Sources = []*Source{{Report: Report{Name: o.Name, Location: o.DataDir, State: Unusable, Problem: "the data directory is empty or does not exist: check --data-dir or " +
-			"--config-file, and that the volume is mounted"}}}
+		s.Sources = []*Source{{Report: Report{
+			Name: o.Name, Location: o.DataDir, State: Unusable,
+			Problem: "the data directory is empty or does not exist: check --data-dir or " +
+				"--config-file, and that the volume is mounted",
+		}}}
 		if kept := datadir.LastSetAside(vfs.Default, o.DataDir); kept != "" {
 			s.Sources[0].Problem = "the member's data was set aside, and is now in " + kept
 		}

@@ -46,8 +46,11 @@ func (s *Survey) addPeers(ctx context.Context, o Options) {
 			continue
 		}
 		sources[i] = &Source{
-			Report: Report{Name: cmp.Or(m.Name, m.ID), ID: m.ID, Location: strings.Join(m.PeerURLs, ","), State: Unreachable},
-			facts:  facts{voter: !m.Learner, remote: true},
+			Report: Report{
+				Name: cmp.Or(m.Name, m.ID), ID: m.ID, Location: strings.Join(m.PeerURLs, ","),
+				State: Unreachable,
+			},
+			facts: facts{voter: !m.Learner, remote: true},
 		}
 		s.Sources = append(s.Sources, sources[i])
 		wait.Go(func() { clusters[i] = sources[i].query(ctx, o.Peers, m) })
@@ -129,14 +132,16 @@ func (s *Source) query(
 			if !s.remote { // a peer may belong to another cluster, whose witness must not be fenced
 				s.witness, s.witnessVotes = p.Witness, p.WitnessVotes
 			}
-			if s.cannotRestart = p.LogDamaged; p.Corrupt {
+			s.cannotRestart = p.LogDamaged
+			if p.Corrupt {
 				s.markAlarmed()
 			} else if p.Damaged {
 				s.setCorrupt(errCorruptDatabase)
 			} else if p.Index == 0 {
 				s.fail(Unusable, errors.New("the member has not received any data yet"))
 			}
-			if s.hasQuorum = hasQuorum(ctx, peers, m); s.hasQuorum && p.Lineage != "" {
+			s.hasQuorum = hasQuorum(ctx, peers, m)
+			if s.hasQuorum && p.Lineage != "" {
 				found, _ := peers.Probe(ctx, bootstrap.Address{URL: u})
 				s.recovered = membersOf(found.Cluster)
 			}

@@ -7,8 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// fileSystem is the file system through which a Directory makes all changes, so that tests can simulate
-// power loss before each one. It is safe for concurrent use.
+// fileSystem is the file system through which a Directory makes all changes, so that tests can
+// simulate power loss before each one. It is safe for concurrent use.
 type fileSystem interface {
 	vfs.FS
 	// mkdir creates one directory. It does not create parents, which may belong to a lost mount.

@@ -113,7 +113,9 @@ func actsWithToken(r *http.Request) bool {
 
 // addCORS adds the CORS headers that let a web page read the response. clusterHeader is allowed
 // only for trusted origins; see access.admit.
-func (c Config) addCORS(w http.ResponseWriter, r *http.Request, p netutil.OriginPolicy, trusted bool) {
+func (c Config) addCORS(
+	w http.ResponseWriter, r *http.Request, p netutil.OriginPolicy, trusted bool,
+) {
 	allowed := netutil.AnyOrigin
 	if len(c.CORS) > 0 && !slices.Contains(c.CORS, netutil.AnyOrigin) {
 		w.Header().Set("Vary", "Origin")

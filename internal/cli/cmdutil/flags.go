@@ -27,8 +27,8 @@ var flagAlternatives = map[string]string{
 	"txn i":           "omit it; the transaction is read from standard input",
 }
 
-// SuggestFlag converts a flag parsing error into a one-line usage error, and suggests the most similar
-// flag for an unknown one, unless explain returns a hint for its name.
+// SuggestFlag converts a flag parsing error into a one-line usage error, and suggests the most
+// similar flag for an unknown one, unless explain returns a hint for its name.
 func SuggestFlag(cmd *cobra.Command, err error, explain func(name string) string) error {
 	if invalid := (*pflag.InvalidValueError)(nil); errors.As(err, &invalid) {
 		return usage.Errorf("invalid value %q for --%s: %s (see %s --help)",

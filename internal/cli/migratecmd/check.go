@@ -51,7 +51,8 @@ func Check(
 	}
 	progress("reading etcd's flags and files")
 	member := observeMember(&facts, &own, s, source, noSource)
-	self := slices.IndexFunc(facts.Members.Value, func(m migration.CheckedMember) bool { return m.Self })
+	isSelf := func(m migration.CheckedMember) bool { return m.Self }
+	self := slices.IndexFunc(facts.Members.Value, isSelf)
 	if self >= 0 { // otherwise, this may not be a member's machine
 		progress("testing the network")
 		peers, _ := member.PeerClient() // without valid TLS files, the probes test less

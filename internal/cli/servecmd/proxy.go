@@ -58,8 +58,8 @@ type backend struct {
 	failed atomic.Int64
 }
 
-// newProxy returns a gateway to the given client endpoints. After a failed dial, a member is tried last
-// for the duration retry.
+// newProxy returns a gateway to the given client endpoints. After a failed dial, a member is tried
+// last for the duration retry.
 func newProxy(endpoints []string, retry time.Duration, log *slog.Logger) (*proxy, error) {
 	g := &proxy{retry: retry, log: log}
 	for _, e := range endpoints {

@@ -30,7 +30,7 @@ func TestReplacementNeedsProof(t *testing.T) {
 		"a cluster of an old release":     {Holdings{upTo(20, 7), true}, nil, false},
 	} {
 		if err := c.holdings.Check(c.cluster); (err == nil) != c.allowed ||
-			err != nil && !errors.Is(err, ErrUnproven) {
+			(err != nil && !errors.Is(err, ErrUnproven)) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

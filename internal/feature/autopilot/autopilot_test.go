@@ -13,10 +13,12 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
+type request = bootstrap.RepairRequest
+
 const newID = 9
 
 // threeMembers returns a cluster in which member 3, named c, has lost its data, and its request.
-func threeMembers() (Cluster, bootstrap.RepairRequest) {
+func threeMembers() (Cluster, request) {
 	c := Cluster{
 		ID: 7, Active: []group.MemberID{1, 2}, Healthy: []group.MemberID{1, 2},
 		Interval: time.Minute, Now: time.Unix(1e9, 0),
@@ -29,7 +31,7 @@ func threeMembers() (Cluster, bootstrap.RepairRequest) {
 	}
 	location := command.Location{Member: 3, DataDir: "/mnt/disk/data", DataMount: "/mnt/disk"}
 	c.State.Locations = []command.Location{location}
-	return c, bootstrap.RepairRequest{Name: "c", Empty: true, Reason: "empty", Location: location, FreeBytes: -1}
+	return c, request{Name: "c", Empty: true, Reason: "empty", Location: location, FreeBytes: -1}
 }
 
 // addLearner adds member 4 as the replacement of another member.
@@ -39,7 +41,7 @@ func addLearner(c *Cluster, replaces group.MemberID, disk string) {
 	c.Table.Rows = append(c.Table.Rows, m)
 }
 
-func plan(c Cluster, r bootstrap.RepairRequest) (group.MemberID, error) {
+func plan(c Cluster, r request) (group.MemberID, error) {
 	id, _, err := c.Plan(At(c.Table, c.Table.Rows[2]), r, newID)
 	return id, err
 }
@@ -49,58 +51,58 @@ func TestReplacementPlan(t *testing.T) {
 		c.Table.Config.Voters, c.Healthy = []group.MemberID{1, 3}, []group.MemberID{1}
 	}
 	for name, tc := range map[string]struct {
-		change func(*Cluster, *bootstrap.RepairRequest)
+		change func(*Cluster, *request)
 		id     group.MemberID
 		err    error
 	}{
-		"healthy quorum": {func(*Cluster, *bootstrap.RepairRequest) {}, newID, nil},
-		"no leader":      {func(c *Cluster, _ *bootstrap.RepairRequest) { c.Healthy = nil }, 0, ErrNoQuorum},
+		"healthy quorum": {func(*Cluster, *request) {}, newID, nil},
+		"no leader":      {func(c *Cluster, _ *request) { c.Healthy = nil }, 0, ErrNoQuorum},
 		"second damaged": {
-			func(c *Cluster, _ *bootstrap.RepairRequest) { c.Healthy = c.Healthy[:1] }, 0, ErrNoQuorum,
+			func(c *Cluster, _ *request) { c.Healthy = c.Healthy[:1] }, 0, ErrNoQuorum,
 		},
-		"two members": {func(c *Cluster, _ *bootstrap.RepairRequest) { twoMembers(c) }, 0, ErrNoQuorum},
-		"two members and a witness": {func(c *Cluster, _ *bootstrap.RepairRequest) {
+		"two members": {func(c *Cluster, _ *request) { twoMembers(c) }, 0, ErrNoQuorum},
+		"two members and a witness": {func(c *Cluster, _ *request) {
 			twoMembers(c)
 			c.Table.Config.Witness = 99
 		}, newID, nil},
-		"only copy of writes with a witness": {func(c *Cluster, _ *bootstrap.RepairRequest) {
+		"only copy of writes with a witness": {func(c *Cluster, _ *request) {
 			twoMembers(c)
 			c.Table.Config.Witness, c.EngagedBy = 99, 3
 		}, 0, ErrNoQuorum},
 		"still alive": {
-			func(c *Cluster, _ *bootstrap.RepairRequest) { c.Active = append(c.Active, 3) }, 0, ErrAlive,
+			func(c *Cluster, _ *request) { c.Active = append(c.Active, 3) }, 0, ErrAlive,
 		},
-		"other name": {func(_ *Cluster, r *bootstrap.RepairRequest) { r.Name = "x" }, 0, ErrMismatch},
-		"other path": {func(_ *Cluster, r *bootstrap.RepairRequest) { r.Location.DataDir = "/x" }, 0, ErrMismatch},
-		"other log":  {func(_ *Cluster, r *bootstrap.RepairRequest) { r.Location.LogDir = "/x" }, 0, ErrMismatch},
+		"other name": {func(_ *Cluster, r *request) { r.Name = "x" }, 0, ErrMismatch},
+		"other path": {func(_ *Cluster, r *request) { r.Location.DataDir = "/x" }, 0, ErrMismatch},
+		"other log":  {func(_ *Cluster, r *request) { r.Location.LogDir = "/x" }, 0, ErrMismatch},
 		"unmounted": {
-			func(_ *Cluster, r *bootstrap.RepairRequest) { r.Location.DataMount = "/" }, 0, ErrMismatch,
+			func(_ *Cluster, r *request) { r.Location.DataMount = "/" }, 0, ErrMismatch,
 		},
 		"mounts unreadable": {
-			func(_ *Cluster, r *bootstrap.RepairRequest) { r.Location.DataMount = "" }, 0, ErrMismatch,
+			func(_ *Cluster, r *request) { r.Location.DataMount = "" }, 0, ErrMismatch,
 		},
 		"new disk": {
-			func(_ *Cluster, r *bootstrap.RepairRequest) { r.Location.DataMount = "/mnt/disk/data" }, newID, nil,
+			func(_ *Cluster, r *request) { r.Location.DataMount = "/mnt/disk/data" }, newID, nil,
 		},
-		"other cluster": {func(_ *Cluster, r *bootstrap.RepairRequest) { r.Cluster = 8 }, 0, ErrMismatch},
-		"other member":  {func(_ *Cluster, r *bootstrap.RepairRequest) { r.Member = 2 }, 0, ErrMismatch},
+		"other cluster": {func(_ *Cluster, r *request) { r.Cluster = 8 }, 0, ErrMismatch},
+		"other member":  {func(_ *Cluster, r *request) { r.Member = 2 }, 0, ErrMismatch},
 		"full disk": {
-			func(_ *Cluster, r *bootstrap.RepairRequest) { r.FreeBytes = spareBytes - 1 }, 0, ErrNoSpace,
+			func(_ *Cluster, r *request) { r.FreeBytes = spareBytes - 1 }, 0, ErrNoSpace,
 		},
-		"too many kept": {func(_ *Cluster, r *bootstrap.RepairRequest) { r.Kept = MaxKept }, 0, ErrNoSpace},
+		"too many kept": {func(_ *Cluster, r *request) { r.Kept = MaxKept }, 0, ErrNoSpace},
 		"first start": {
-			func(c *Cluster, _ *bootstrap.RepairRequest) { c.Table.Rows[2].Disk = "" }, 0, ErrFirstStart,
+			func(c *Cluster, _ *request) { c.Table.Rows[2].Disk = "" }, 0, ErrFirstStart,
 		},
 		"other replacement": {
-			func(c *Cluster, _ *bootstrap.RepairRequest) { addLearner(c, 2, "") }, 0, ErrInProgress,
+			func(c *Cluster, _ *request) { addLearner(c, 2, "") }, 0, ErrInProgress,
 		},
-		"repeated grant": {func(c *Cluster, _ *bootstrap.RepairRequest) { addLearner(c, 3, "") }, 4, nil},
-		"learner wiped":  {func(c *Cluster, _ *bootstrap.RepairRequest) { addLearner(c, 3, "d") }, newID, nil},
-		"learner unmounted": {func(c *Cluster, r *bootstrap.RepairRequest) {
+		"repeated grant": {func(c *Cluster, _ *request) { addLearner(c, 3, "") }, 4, nil},
+		"learner wiped":  {func(c *Cluster, _ *request) { addLearner(c, 3, "d") }, newID, nil},
+		"learner unmounted": {func(c *Cluster, r *request) {
 			addLearner(c, 3, "d")
 			c.State.Last, r.Location.DataMount = store.Replacement{Old: 3, New: 4}, "/"
 		}, 0, ErrMismatch},
-		"learner failed before it published": {func(c *Cluster, r *bootstrap.RepairRequest) {
+		"learner failed before it published": {func(c *Cluster, r *request) {
 			addLearner(c, 3, "")
 			r.Empty, r.Member = false, 4
 		}, newID, nil},

@@ -125,13 +125,15 @@ func (p *repairPoller) poll(ctx context.Context, table store.MemberTable, at []s
 		err = fmt.Errorf("%s; %w", command.Shorten(request.Reason), err)
 	}
 	poll.Instance, poll.Grant = request.Instance, grant
-	_ = p.cfg.Client.Post(ctx, url, bootstrap.PollPath, poll, &request) // the next poll repeats a lost grant
+	// The next poll repeats a lost grant.
+	_ = p.cfg.Client.Post(ctx, url, bootstrap.PollPath, poll, &request)
 	return err
 }
 
 // decide adds the learner that replaces the members in at, unless it exists already.
 func (p *repairPoller) decide(
-	ctx context.Context, table store.MemberTable, at []store.Member, request bootstrap.RepairRequest,
+	ctx context.Context, table store.MemberTable, at []store.Member,
+	request bootstrap.RepairRequest,
 ) (*bootstrap.Grant, error) {
 	cluster := p.assess(ctx, table)
 	if now := p.store().MemberTable(); !slices.EqualFunc(now.Rows, table.Rows,

@@ -239,7 +239,9 @@ func (c Cluster) checkSpace(r bootstrap.RepairRequest) error {
 
 // change returns the membership change that adds newID in the place of old. A voter stays in the
 // configuration until its replacement has caught up, so the quorum never shrinks.
-func (c Cluster) change(old store.Member, r bootstrap.RepairRequest, newID group.MemberID) *membership.Change {
+func (c Cluster) change(
+	old store.Member, r bootstrap.RepairRequest, newID group.MemberID,
+) *membership.Change {
 	added := store.Member{
 		ID: newID, Name: r.Name, PeerURLs: old.PeerURLs, AutoPromote: true, Replaces: old.ID,
 	}

@@ -20,7 +20,8 @@ func (p *Pilot) View() *monitor.AutopilotView {
 	}
 	v := &monitor.AutopilotView{
 		Enabled: p.enabled(), Active: p.Active(), QuotaBytes: state.QuotaBytes,
-		Actions: append([]store.JournalEntry{}, state.Journal...), Blocked: []monitor.BlockedRepair{},
+		Actions: append([]store.JournalEntry{}, state.Journal...),
+		Blocked: []monitor.BlockedRepair{},
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -24,7 +24,8 @@ func Attach(a *member.Assembly) *Archiver {
 	scratch := c.FS.PathJoin(home, datadir.ArchiveScratch)
 	a.Tasks = append(a.Tasks, func(*supervisor.Supervisor) {
 		if err := c.FS.RemoveAll(scratch); err != nil {
-			c.Logger.Warn("failed to remove the temporary directory of a restore test", "error", err)
+			c.Logger.Warn("failed to remove the temporary directory of a restore test",
+				"error", err)
 		}
 	})
 	if c.Archive == nil {
@@ -94,8 +95,8 @@ func reportFormerArchive(a *member.Assembly, home string) {
 	a.Tasks = append(a.Tasks, func(*supervisor.Supervisor) {
 		if former := Forget(a.Config.FS, home, a.Local.Disk()); former != "" {
 			hadArchive.Store(true)
-			a.Config.Logger.Warn("started without --archive; the backup stops unless another voter "+
-				"has it", "previous-archive", former)
+			a.Config.Logger.Warn("started without --archive; the backup stops unless another "+
+				"voter has it", "previous-archive", former)
 		}
 	})
 	a.Findings = append(a.Findings, func() []health.Observation {

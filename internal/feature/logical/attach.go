@@ -37,7 +37,9 @@ func (r *runner) wiring(hold <-chan struct{}) Wiring {
 			return root != nil && root.Space.Active()
 		},
 		Policies: func(a *member.Assembly) error {
-			a.Space.Limits = func() space.Limits { return r.resources.spaceOf(r.entry.Load().Entry) }
+			a.Space.Limits = func() space.Limits {
+				return r.resources.spaceOf(r.entry.Load().Entry)
+			}
 			a.Space.Changed = r.changed
 			a.Space.QuotaSetting = `the quota with "kvorum cluster update"`
 			a.Leases.Hold = hold

@@ -70,4 +70,14 @@
 //	consult      one per peer URL, until the root is ready
 //	runPeerPort  one per peer listener; accepts forwarded connections
 //	forward      two per connection that is forwarded to another machine
+//
+// # Attachment
+//
+// Package node opens a Machine before the root's member, and passes Machine.RootFeature to that
+// member. It opens the member of each logical cluster with the member.Policy of memberConfig, and
+// with the features that a Wiring describes. The core never asks whether a member is logical.
+//
+// Elsewhere: the catalog is replicated state in package store, because every member of the root
+// must apply it. Package health assesses the clusters with the other findings. Package recovery
+// restores them offline, and the commands are in packages admincmd and clusterops.
 package logical

@@ -17,8 +17,8 @@ type hosted struct {
 	gate    *gate
 }
 
-// Positions implements Machine.Positions. A leader stays in its role for a while after it has lost its
-// quorum, so each has to confirm a read.
+// Positions implements Machine.Positions. A leader stays in its role for a while after it has lost
+// its quorum, so each has to confirm a read.
 func (h *hosted) Positions() map[uint64]bootstrap.ClusterPosition {
 	all := make(map[uint64]bootstrap.ClusterPosition)
 	leaders := make(map[uint64]*instance)

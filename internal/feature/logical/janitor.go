@@ -170,7 +170,8 @@ func (j *janitor) observeCauses(v *view) moveCauses {
 	}
 	for name, since := range absent {
 		listed := slices.ContainsFunc(rows, func(m store.Member) bool { return m.Name == name })
-		removed := slices.Contains(v.removed, name) || root.Local.FeatureLevel() < level.ClusterMachines
+		removed := slices.Contains(v.removed, name) ||
+			root.Local.FeatureLevel() < level.ClusterMachines
 		delay := j.cfg.RebuildAfter
 		if removed && !listed {
 			delay = removedTimeouts * root.Local.ElectionTimeout()

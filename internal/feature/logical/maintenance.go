@@ -82,7 +82,8 @@ func (s *service) Metrics(
 
 // operate performs a client's maintenance. operation and arguments are for the audit log.
 func (s *service) operate(
-	ctx context.Context, name, machine string, task maintenanceTask, operation string, arguments ...any,
+	ctx context.Context, name, machine string, task maintenanceTask, operation string,
+	arguments ...any,
 ) (result maintenanceResult, err error) {
 	end, err := s.begin(ctx, operation, append([]any{"name", name}, arguments...)...)
 	if err != nil {

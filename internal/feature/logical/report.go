@@ -238,7 +238,8 @@ func (r *runner) status() clusterStatus {
 		s.Member = in.describe(e.Entry, table)
 		s.Anonymous = (s.Member.Ready || s.Member.Role == roleLeader) &&
 			!in.AuthEnabled()
-		s.HasRootPassword, s.Witnessed = in.hasRootPassword.Load(), in.server.Cluster.Witness.Healthy()
+		s.HasRootPassword = in.hasRootPassword.Load()
+		s.Witnessed = in.server.Cluster.Witness.Healthy()
 		leads := s.Member.Role == roleLeader
 		if e.Phase == creating || e.Active() && leads || e.isCopying() && !table.Config.IsJoint() {
 			s.Voters = votersOf(table)

@@ -11,8 +11,8 @@ import (
 )
 
 // This file decides whether a machine's member has to make way for a new one. It does no I/O. The
-// results stop the member, and become the facts from which lifecycle.Decide plans what happens to its
-// files.
+// results stop the member, and become the facts from which lifecycle.Decide plans what happens to
+// its files.
 
 // supersedes reports whether a recovery has replaced the history of a running member, which has
 // that member table and revision.

@@ -86,7 +86,8 @@ func TestDecisionOnWhatAStartRequires(t *testing.T) {
 		"unwanted":   {state: lifecycle.Empty, unwanted: true, want: noInquiry},
 		"a newcomer": {state: lifecycle.Empty, machine: "b", want: requestJoin},
 		"a founder": {
-			state: lifecycle.Empty, machine: "a", peerURLs: []string{"first"}, want: confirmCreation,
+			state: lifecycle.Empty, machine: "a", peerURLs: []string{"first"},
+			want: confirmCreation,
 		},
 		"a founder's successor": {
 			state: lifecycle.Empty, machine: "a", peerURLs: []string{"second"}, want: requestJoin,
@@ -143,7 +144,8 @@ func TestDecisionOnALeadersReport(t *testing.T) {
 		f.Disk.Holdings.History = c.own
 		f = withLeader(f, c.entry, 1, c.leader)
 		want := lifecycle.Cluster{
-			Slot: lifecycle.Unlisted, Quorum: true, History: c.leader.History, Dismissed: c.dismissed,
+			Slot: lifecycle.Unlisted, Quorum: true, History: c.leader.History,
+			Dismissed: c.dismissed,
 		}
 		if f.Superseded != c.is || f.Cluster != want {
 			t.Errorf("%s: superseded %q, %+v", name, f.Superseded, f.Cluster)

@@ -47,8 +47,8 @@ type coreConfig struct {
 	logger      *slog.Logger
 }
 
-// followerCore is one member of etcd's Raft group. It has no clock, goroutine or write access to the disk.
-// The caller passes in events and then repeats these steps until ready returns nil:
+// followerCore is one member of etcd's Raft group. It has no clock, goroutine or write access to
+// the disk. The caller passes in events and then repeats these steps until ready returns nil:
 //
 //	out := ready() -> write out to the WAL -> send out.messages -> queue out.jobs -> advance(out)
 //
@@ -326,7 +326,9 @@ func (c *followerCore) term() group.Term { return group.Term(c.node.BasicStatus(
 
 func (c *followerCore) leader() group.MemberID { return group.MemberID(c.node.BasicStatus().Lead) }
 
-func (c *followerCore) committed() group.Index { return group.Index(c.node.BasicStatus().GetCommit()) }
+func (c *followerCore) committed() group.Index {
+	return group.Index(c.node.BasicStatus().GetCommit())
+}
 
 // status returns the member's view of its group.
 func (c *followerCore) status() core.Status {

@@ -95,7 +95,9 @@ func (m *Follower) Propose(req *pb.InternalRaftRequest) (*Proposal, error) {
 
 // ProposeAsLeader is like Propose, but the request is applied only if this member appends it as the
 // leader of the given term (invariant R19). Otherwise it fails with store.ErrLeaderChanged.
-func (m *Follower) ProposeAsLeader(term group.Term, req *pb.InternalRaftRequest) (*Proposal, error) {
+func (m *Follower) ProposeAsLeader(
+	term group.Term, req *pb.InternalRaftRequest,
+) (*Proposal, error) {
 	if len(req.ProtoReflect().GetUnknown()) > 0 {
 		return nil, fmt.Errorf("%w: etcd does not support this request", store.ErrInvalidRequest)
 	}

@@ -59,7 +59,8 @@ type simDisk struct {
 
 func (d *simDisk) FirstIndex() (uint64, error) { return uint64(d.base.Index) + 1, nil }
 func (d *simDisk) LastIndex() (uint64, error)  { return d.last(), nil }
-func (d *simDisk) last() uint64                { return uint64(d.base.Index) + uint64(len(d.entries)) }
+
+func (d *simDisk) last() uint64 { return uint64(d.base.Index) + uint64(len(d.entries)) }
 
 func (d *simDisk) Term(i uint64) (uint64, error) {
 	switch base := uint64(d.base.Index); {

@@ -28,7 +28,7 @@ type etcdFollower struct {
 	replica *replica.Member
 }
 
-// followerAdapter adapts an Follower to FollowerEngine.
+// followerAdapter adapts a Follower to FollowerEngine.
 type followerAdapter struct{ *Follower }
 
 func (f followerAdapter) Submit(

@@ -31,8 +31,8 @@ var queryTimeout = 2 * time.Second
 var errNoClientURL = errors.New("no etcd member responded at its client URLs, which may require " +
 	`other TLS files than the peer URLs: run "kvorum migrate check"`)
 
-// Preflight describes a member that is about to take part in an etcd cluster for the first time. It has
-// no client credentials, so it uses only what etcd serves without them.
+// Preflight describes a member that is about to take part in an etcd cluster for the first time. It
+// has no client credentials, so it uses only what etcd serves without them.
 type Preflight struct {
 	FS      vfs.FS
 	DataDir string
@@ -130,10 +130,12 @@ func (s Preflight) query(ctx context.Context, others []etcdpeer.Member) Facts {
 	wait.Wait()
 	facts := Facts{
 		Starting: true,
-		Members:  Fact[[]CheckedMember]{Value: []CheckedMember{{Self: true, Runs: memberspb.RunsKvorum}}},
-		Alarms:   Fact[[]string]{Unknown: errNoClientURL},
-		Disk:     Fact[Disk]{Unknown: errNoClientURL},
-		Memory:   Fact[Memory]{Value: s.Memory},
+		Members: Fact[[]CheckedMember]{
+			Value: []CheckedMember{{Self: true, Runs: memberspb.RunsKvorum}},
+		},
+		Alarms: Fact[[]string]{Unknown: errNoClientURL},
+		Disk:   Fact[Disk]{Unknown: errNoClientURL},
+		Memory: Fact[Memory]{Value: s.Memory},
 	}
 	facts.Downgrading.Unknown = errors.New("no etcd member with a quorum responded")
 	if s.Memory.LimitBytes == 0 {

@@ -1,8 +1,8 @@
-// Package pki implements --shared-crl-file. It spreads certificate revocation lists (CRLs)
-// between the machines of a cluster, so that a list that was installed on one applies on all.
+// Package pki implements --shared-crl-file. It spreads certificate revocation lists (CRLs) between
+// the machines of a cluster, so that a list that was installed on one applies on all.
 //
-// A member posts its lists to Path on a peer port, and the response has the lists of that peer.
-// A list takes effect only if a trusted CA, or an intermediate CA below one, has signed it. The
+// A member posts its lists to Path on a peer port, and the response has the lists of that peer. A
+// list takes effect only if a trusted CA, or an intermediate CA below one, has signed it. The
 // exchange does not depend on the Raft log: the lists must also reach a machine without a quorum or
 // without data, and must outlast the restore of an earlier state. The leader only copies them to
 // the replicated state, so that backups have them.
@@ -25,4 +25,13 @@
 //	run          one per Exchange; exits on Close
 //	runBackup    likewise
 //	exchangeWith at most one per peer URL; exits after bootstrap.ProbeTimeout, or on Close
+//
+// # Attachment
+//
+// Package node calls Load with its TLS options and Revocations.Start before it opens a port. It
+// then passes Exchanging to member.Open, which adds Path to the peer port.
+//
+// Elsewhere: package tlsconfig checks the lists in each handshake, also for package host. Package
+// store holds the replicated copy, because every member must apply it. "kvorum init" issues
+// certificates and lists offline, in package provision.
 package pki

@@ -59,8 +59,8 @@ func Load(sharedFile string, log *slog.Logger, ports ...Port) (*Revocations, err
 			continue
 		}
 		if r.isShared && (tlsconfig.IsPipe(o.TrustedCAFile) || tlsconfig.IsPipe(sharedFile)) {
-			return nil, usage.Errorf("--shared-crl-file and the trusted CA files cannot be pipes: " +
-				"specify regular files")
+			return nil, usage.Errorf("--shared-crl-file and the trusted CA files cannot be " +
+				"pipes: specify regular files")
 		}
 		o.Logger = log
 		lists := tlsconfig.NewSharedLists(*o, sharedFile)
@@ -113,7 +113,9 @@ func (r *Revocations) reload() error {
 
 // Start returns once the reachable peers have sent their lists. It sets c.RevocationLists. dir
 // holds the stored files, and join has the URLs of --join.
-func (r *Revocations) Start(c *member.Config, dir string, join []string, client bootstrap.PeerClient) {
+func (r *Revocations) Start(
+	c *member.Config, dir string, join []string, client bootstrap.PeerClient,
+) {
 	restored := func() [][]byte {
 		lists, err := restore.Revocations(c.FS, c.DataDir)
 		if err != nil {

@@ -12,4 +12,12 @@
 //
 // One goroutine ages the ledger and saves it to a file. Another checks it against the index. No
 // write waits for either.
+//
+// # Attachment
+//
+// Attach observes the sizes of applied writes, gives package admission its Shares, and reports to
+// package monitor.
+//
+// Elsewhere: package admission queues requests by resource, because it owns all queues. The flag,
+// the findings and monitor.Resource are in the central tables of their kind.
 package shares

@@ -137,7 +137,8 @@ func (r *storageRun) must(err error) {
 // options draws new settings for each start.
 func (r *storageRun) options() Options {
 	r.disk.SetHook(func(op simdisk.Op) error {
-		if path := r.unreadable.Load(); op.Kind == simdisk.OpRead && path != nil && op.Path == *path {
+		path := r.unreadable.Load()
+		if op.Kind == simdisk.OpRead && path != nil && op.Path == *path {
 			return simdisk.ErrInput
 		}
 		return nil

@@ -87,8 +87,8 @@ func (r *SalvageResult) takeLaterAuth(g *generation, pos group.Position) error {
 	if !r.LaterAuth {
 		return nil
 	}
-	// The upgrade to level.SignOuts may be in the lost part of the Raft log, and a database must have
-	// no record above its level.
+	// The upgrade to level.SignOuts may be in the lost part of the Raft log, and a database must
+	// have no record above its level.
 	if g.tables().level.load() < level.SignOuts {
 		delete(r.copied, auth.SignOutKey)
 	}

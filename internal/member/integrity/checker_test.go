@@ -155,7 +155,8 @@ func TestShortTermsDoNotDelayTheCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		member := &isolated{}
 		a := Checker{
-			Cluster: member, CheckSchedule: CheckSchedule{CorruptCheckTime: time.Hour}, Since: time.Now(),
+			Cluster: member, CheckSchedule: CheckSchedule{CorruptCheckTime: time.Hour},
+			Since:     time.Now(),
 			Requested: new(atomic.Bool),
 			Logger:    slog.New(slog.DiscardHandler),
 		}

@@ -5,7 +5,7 @@
 // A Service has two leader-only tasks: one completes the changes that have begun, and one removes
 // decommissioned members.
 //
-// Package members decides when the leader transfers leadership to a member with a higher
+// A PreferenceAgent decides when the leader transfers leadership to a member with a higher
 // --leader-priority.
 //
 // Priorities do not affect elections. A healthy follower with a priority sends the leader an offer
@@ -13,5 +13,5 @@
 // hold-down time. The time doubles with each transfer to the same member, so a member that keeps
 // failing gets leadership less and less often. A cluster without priorities sends no offers.
 //
-// An PreferenceAgent sends and receives the offers. Its PreferenceTracker decides, and has no clock.
+// The agent sends and receives the offers. Its PreferenceTracker decides, and has no clock.
 package members

@@ -29,7 +29,8 @@ type offerRequest struct {
 	Priority uint32         `json:"priority"`
 }
 
-// PreferenceMember is the member on which an PreferenceAgent runs. Its methods must be safe for concurrent use.
+// PreferenceMember is the member on which a PreferenceAgent runs. Its methods must be safe for
+// concurrent use.
 type PreferenceMember interface {
 	ID() group.MemberID
 	Ready() <-chan struct{}
@@ -40,7 +41,7 @@ type PreferenceMember interface {
 	Conn(id group.MemberID) (grpc.ClientConnInterface, error)
 }
 
-// PreferenceReplica is the part of replica.Member that an PreferenceAgent uses.
+// PreferenceReplica is the part of replica.Member that a PreferenceAgent uses.
 type PreferenceReplica interface {
 	Status() replica.Status
 	Leadership() core.Status
@@ -48,8 +49,8 @@ type PreferenceReplica interface {
 	TransferLeadership(ctx context.Context, to group.MemberID) error
 }
 
-// PreferenceAgent sends a member's offers, and handles those of the others while the member is the leader.
-// Its exported fields must be set before Start. Its methods are safe for concurrent use.
+// PreferenceAgent sends a member's offers, and handles those of the others while the member is the
+// leader. Its exported fields must be set before Start. Its methods are safe for concurrent use.
 type PreferenceAgent struct {
 	Member  PreferenceMember
 	Replica PreferenceReplica

@@ -30,8 +30,8 @@ type LeadershipOffer struct {
 	CaughtUp bool
 }
 
-// PreferenceTracker evaluates the offers that a member receives while it is the leader. It is safe for
-// concurrent use. The zero value is ready to use.
+// PreferenceTracker evaluates the offers that a member receives while it is the leader. It is safe
+// for concurrent use. The zero value is ready to use.
 type PreferenceTracker struct {
 	mu      sync.Mutex
 	members map[group.MemberID]*candidate
@@ -47,7 +47,9 @@ type candidate struct {
 
 // Accept records an offer, and reports whether a leader with priority own transfers leadership now.
 // timeout is the election timeout.
-func (t *PreferenceTracker) Accept(o LeadershipOffer, own uint32, now time.Time, timeout time.Duration) bool {
+func (t *PreferenceTracker) Accept(
+	o LeadershipOffer, own uint32, now time.Time, timeout time.Duration,
+) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	maps.DeleteFunc(t.members, func(_ group.MemberID, c *candidate) bool {

@@ -51,10 +51,10 @@
 // The package has no goroutines or timers, and its only clock is Config.Now. Callers wait on a
 // [Mailbox], and Loop.RunOnce returns the time at which to call Loop.Alarm.
 //
-// Package driver records a member's elections, votes, replaced entries, snapshots and
-// configuration changes, for people who watch a cluster.
+// # Journal
 //
-// These events are rare. For a message or an append that is none of them, the journal takes no lock
-// and allocates nothing. It is kept in memory, and never affects the member. It starts no
-// goroutines.
+// A Journal records a member's elections, votes, replaced entries, snapshots and configuration
+// changes, for people who watch a cluster. These events are rare. For a message or an append that
+// is none of them, it takes no lock and allocates nothing. It is kept in memory, and never affects
+// the member.
 package driver

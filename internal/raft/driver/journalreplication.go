@@ -44,10 +44,12 @@ func (j *Journal) Reconfigured(index group.Index, c group.Configuration) {
 	voters := withWitness(c.Voters, c.Witness)
 	switch {
 	case len(c.VotersOutgoing) > 0:
-		j.add(JournalEvent{}, "entry %d begins joint consensus: a decision needs a majority of %v, and "+
-			"a majority of %v", index, withWitness(c.VotersOutgoing, c.WitnessOutgoing), voters)
+		j.add(JournalEvent{},
+			"entry %d begins joint consensus: a decision needs a majority of %v, and "+
+				"a majority of %v", index, withWitness(c.VotersOutgoing, c.WitnessOutgoing), voters)
 	case len(c.Learners) > 0:
-		j.add(JournalEvent{}, "entry %d sets the voters to %v, and the learners to %v", index, voters,
+		j.add(JournalEvent{}, "entry %d sets the voters to %v, and the learners to %v",
+			index, voters,
 			slices.Clone(c.Learners))
 	default:
 		j.add(JournalEvent{}, "entry %d sets the voters to %v", index, voters)

@@ -10,8 +10,8 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// SnapshotState adapts an export of the store to the input of an etcd snapshot with the given cluster
-// and storage versions. Iterating over its revisions fails once ctx is canceled.
+// SnapshotState adapts an export of the store to the input of an etcd snapshot with the given
+// cluster and storage versions. Iterating over its revisions fails once ctx is canceled.
 func SnapshotState(
 	ctx context.Context, view *store.Export, clusterVersion, storageVersion string,
 ) etcdsnap.State {

@@ -16,8 +16,8 @@ type ReadFault struct {
 	err       atomic.Pointer[os.PathError]
 }
 
-// EachReadFault yields a ReadFault for the first read, then for the second, and so on. The last one fails
-// nothing, because the loop's body has made fewer reads.
+// EachReadFault yields a ReadFault for the first read, then for the second, and so on. The last one
+// fails nothing, because the loop's body has made fewer reads.
 func EachReadFault() iter.Seq[*ReadFault] {
 	return func(yield func(*ReadFault) bool) {
 		for n := int64(1); ; n++ {

@@ -20,8 +20,8 @@ func RequireH2Spec(t *testing.T) {
 	}
 }
 
-// RunH2Spec runs all cases against a loopback address, and fails the test unless all of them pass. more
-// holds extra h2spec flags, such as those for TLS.
+// RunH2Spec runs all cases against a loopback address, and fails the test unless all of them pass.
+// more holds extra h2spec flags, such as those for TLS.
 func RunH2Spec(t *testing.T, address net.Addr, more ...string) {
 	t.Helper()
 	// Use a long timeout, so that a slow response is not mistaken for a missing one.

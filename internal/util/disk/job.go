@@ -20,8 +20,9 @@ const (
 // ErrInsufficient is wrapped by the error for a job that is denied.
 var ErrInsufficient = errors.New("not enough disk space")
 
-// CheckSpace returns ErrInsufficient unless a job that has written writtenBytes to the disk of dir may
-// write moreBytes. If the free space is unknown, the job runs, and its writes report a full disk.
+// CheckSpace returns ErrInsufficient unless a job that has written writtenBytes to the disk of dir
+// may write moreBytes. If the free space is unknown, the job runs, and its writes report a full
+// disk.
 func CheckSpace(fs vfs.FS, dir string, moreBytes, writtenBytes int64) error {
 	usage, err := Usage(fs, dir)
 	if err != nil {
@@ -40,7 +41,7 @@ func IsInsufficient(err error) bool { return errors.Is(err, ErrInsufficient) }
 
 // Job repeats the check while a job writes. It is not safe for concurrent use.
 type Job struct {
-	// CheckSpace is like the function CheckSpace, for the job's disk.
+	// Check is like the function CheckSpace, for the job's disk.
 	Check func(moreBytes, writtenBytes int64) error
 
 	// Invariant: writtenBytes <= checkedBytes.

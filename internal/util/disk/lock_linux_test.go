@@ -38,7 +38,8 @@ func TestConflicts(t *testing.T) {
 				mustOpen(t, path, first, methods)
 				if first == os.O_RDONLY && second == os.O_RDONLY {
 					mustOpen(t, path, second, methods)
-				} else if _, err := OpenLocked(path, second, methods...); !errors.Is(err, ErrLocked) {
+				} else if _, err := OpenLocked(path, second, methods...); !errors.Is(err,
+					ErrLocked) {
 					t.Errorf("%s, flags %d and %d: %v", name, first, second, err)
 				}
 			}

@@ -21,8 +21,8 @@ func WithMemberDir(ctx context.Context, fs vfs.FS, path string) context.Context 
 	return context.WithValue(ctx, memberDirKey{}, memberDir{fs, path})
 }
 
-// CheckSharedSpace is like CheckSpace for a directory that the operator has chosen, but only if it shares the
-// member's disk. On a disk of its own, a reserve would protect nothing.
+// CheckSharedSpace is like CheckSpace for a directory that the operator has chosen, but only if it
+// shares the member's disk. On a disk of its own, a reserve would protect nothing.
 func CheckSharedSpace(ctx context.Context, dir string, moreBytes, writtenBytes int64) error {
 	member, ok := ctx.Value(memberDirKey{}).(memberDir)
 	if !ok {

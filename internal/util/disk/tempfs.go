@@ -25,8 +25,8 @@ type content struct {
 	references atomic.Int64
 }
 
-// NewTempFS returns an empty file system. It is entirely in memory if the operating system cannot unlink
-// an open file, or if os.TempDir is not writable.
+// NewTempFS returns an empty file system. It is entirely in memory if the operating system cannot
+// unlink an open file, or if os.TempDir is not writable.
 func NewTempFS() vfs.FS {
 	probe, err := newContent()
 	if err != nil {

@@ -18,8 +18,9 @@ const (
 	align = 4096
 )
 
-// UncachedReader reads one file at a time, through a window. The file is open only during a read from the
-// disk, so a slow scrub keeps no file from being deleted. A UncachedReader is not safe for concurrent use.
+// UncachedReader reads one file at a time, through a window. The file is open only during a read
+// from the disk, so a slow scrub keeps no file from being deleted. An UncachedReader is not safe
+// for concurrent use.
 type UncachedReader struct {
 	FS vfs.FS
 	// Pace, if set, is called with the size of each completed read from the disk. It may block, and

@@ -51,7 +51,8 @@ func TestLevelsAreDocumented(t *testing.T) {
 	table := regexp.MustCompile(`(?m)^\| Level \| Supported by .*\n(\|.*\n)+`)
 	want := manualTable(t)
 	if *writeDocs {
-		if err := os.WriteFile(path, table.ReplaceAllLiteral(page, []byte(want)), 0o644); err != nil {
+		page = table.ReplaceAllLiteral(page, []byte(want))
+		if err := os.WriteFile(path, page, 0o644); err != nil {
 			t.Fatal(err)
 		}
 	} else if string(table.Find(page)) != want {

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// AddressHint returns a suffix, starting with ": ", for the error about an invalid address if that address
-// is IPv6 without brackets. Otherwise it returns "".
+// AddressHint returns a suffix, starting with ": ", for the error about an invalid address if that
+// address is IPv6 without brackets. Otherwise it returns "".
 func AddressHint(text string) string {
 	if right := bracketed(text); right != "" {
 		return ": an IPv6 address must be in brackets: " + right

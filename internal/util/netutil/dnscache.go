@@ -129,7 +129,8 @@ var interceptor atomic.Pointer[Interceptor]
 // network between its members with it.
 func Intercept(i Interceptor) { interceptor.Store(&i) }
 
-// Dial is like d.DialContext, but resolves a TCP address with DefaultResolver unless d has a Resolver.
+// Dial is like d.DialContext, but resolves a TCP address with DefaultResolver unless d has a
+// Resolver.
 func Dial(ctx context.Context, d *net.Dialer, network, address string) (net.Conn, error) {
 	if i := interceptor.Load(); i != nil {
 		return (*i)(address, func() (net.Conn, error) { return dial(ctx, d, network, address) })

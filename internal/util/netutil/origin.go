@@ -14,8 +14,8 @@ const AnyOrigin = "*"
 // defaultPorts are the ports that browsers leave out of an origin.
 var defaultPorts = map[string]uint64{"http": 80, "https": 443}
 
-// ParseOrigin returns an origin in the form that browsers send in the Origin header (RFC 6454, section
-// 6.2): in lower case, without a default port and without a trailing slash.
+// ParseOrigin returns an origin in the form that browsers send in the Origin header (RFC 6454,
+// section 6.2): in lower case, without a default port and without a trailing slash.
 func ParseOrigin(text string) (string, error) {
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme == "" || !validHost(u.Hostname()) || u.User != nil ||

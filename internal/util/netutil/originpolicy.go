@@ -21,22 +21,25 @@ var (
 	ErrRebinding = errors.New("request rejected to prevent DNS rebinding")
 )
 
-// OriginPolicy lists the pages that may use a listener. The listener's own pages and pages on loopback
-// addresses are always allowed, so the zero OriginPolicy is ready for use.
+// OriginPolicy lists the pages that may use a listener. The listener's own pages and pages on
+// loopback addresses are always allowed, so the zero OriginPolicy is ready for use.
 type OriginPolicy struct {
 	// Origins lists additional allowed origins, or AnyOrigin.
 	Origins []string
-	// Hosts lists additional host names under which browsers may reach a loopback address, or AnyOrigin.
+	// Hosts lists additional host names under which browsers may reach a loopback address, or
+	// AnyOrigin.
 	Hosts []string
 	// URLs, if not nil, returns the URLs of the service's other instances. They count as allowed
 	// origins, and their hosts as allowed names. It is called only for requests from browsers.
 	URLs func() []string
 }
 
-// GuardOrigin returns a handler that rejects the requests that the zero OriginPolicy does not allow.
+// GuardOrigin returns a handler that rejects the requests that the zero OriginPolicy does not
+// allow.
 func GuardOrigin(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := errors.Join(OriginPolicy{}.CheckHost(r), OriginPolicy{}.CheckOrigin(r)); err != nil {
+		var p OriginPolicy
+		if err := errors.Join(p.CheckHost(r), p.CheckOrigin(r)); err != nil {
 			http.Error(w, err.Error()+"; use this server's IP address or localhost in the URL",
 				http.StatusForbidden)
 			return
@@ -97,8 +100,8 @@ func (p OriginPolicy) urls() []string {
 	return p.URLs()
 }
 
-// OriginPage returns the origin of the page that caused a request: "null" if the browser withholds it,
-// and "" if the request does not come from a page or is a link that the user followed.
+// OriginPage returns the origin of the page that caused a request: "null" if the browser withholds
+// it, and "" if the request does not come from a page or is a link that the user followed.
 func OriginPage(r *http.Request) string {
 	if origin := r.Header.Get("Origin"); origin != "" {
 		return origin
@@ -144,7 +147,7 @@ func isOwn(r *http.Request, page string) bool {
 }
 
 // isProxied reports whether a reverse proxy on the default HTTP or HTTPS port forwarded the
-// browserRequest; checking the host name is then the proxy's task. The forwarding headers alone are no
+// request; checking the host name is then the proxy's task. The forwarding headers alone are no
 // proof, because a page that uses DNS rebinding can add them. Such a page cannot, however, remove
 // the port from the Host header.
 func isProxied(r *http.Request, local *net.TCPAddr) bool {

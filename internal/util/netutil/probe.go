@@ -199,11 +199,12 @@ func closesWithin(ctx context.Context, c <-chan struct{}, limit time.Duration) b
 	return false
 }
 
-// respondTimeout limits a connection in RespondToProbe. It outlasts a probe, which would take the close
-// for a reaction.
+// respondTimeout limits a connection in RespondToProbe. It outlasts a probe, which would take the
+// close for a reaction.
 const respondTimeout = time.Minute
 
-// RespondToProbe stands in for a member on one connection, and closes it. It responds only to a probe.
+// RespondToProbe stands in for a member on one connection, and closes it. It responds only to a
+// probe.
 func RespondToProbe(conn net.Conn) {
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(respondTimeout))

@@ -72,8 +72,8 @@ func ParseKeyFile(text string) (f KeyFile, _ error) {
 	}
 	// With one active key, the line can only be left over from a key that has been deleted.
 	if pending != 0 && len(f.Active) > 1 {
-		return KeyFile{}, fmt.Errorf("no key follows the directive in line %d: move it above the key "+
-			"to retire, or remove it", pending)
+		return KeyFile{}, fmt.Errorf("no key follows the directive in line %d: move it above the "+
+			"key to retire, or remove it", pending)
 	}
 	f.Text = strings.Join(lines, "\n")
 	return f, nil

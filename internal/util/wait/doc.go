@@ -1,10 +1,6 @@
-// Package wait provides nonblocking operations on channels that carry no data.
+// Package wait has the ways in which a goroutine waits: a sleep that a context ends, capped
+// exponential backoff, signals on channels that carry no data, and tickers.
 //
-// Package wait provides a context-aware sleep and capped exponential backoff. It starts no
-// goroutines.
-//
-// Package wait provides tickers that fire together. A process with hundreds of members would
-// otherwise wake a thread for each periodic task of each member.
-//
-// A ticker has no goroutine between its ticks.
+// All tickers fire together. A process with hundreds of members would otherwise wake a thread for
+// each periodic task of each member. The package has no goroutine between two ticks.
 package wait

@@ -14,7 +14,8 @@ type Ticker struct {
 	timer *time.Timer // nil after Stop
 }
 
-// NewTicker returns a ticker that is aligned with the wall clock. A step of the clock shifts its ticks.
+// NewTicker returns a ticker that is aligned with the wall clock. A step of the clock shifts its
+// ticks.
 func NewTicker(interval time.Duration) *Ticker { return Since(time.Unix(0, 0), interval) }
 
 // Since returns a ticker that is aligned with epoch. The first tick takes between half an interval

@@ -79,7 +79,8 @@ func AddUnknown(m proto.Message, field protowire.Number, value []byte) {
 
 // Unknown returns the first value that AddUnknown has added. It is nil only if there is none.
 func Unknown(m proto.Message, field protowire.Number) (value []byte) {
-	_ = EachField(m.ProtoReflect().GetUnknown(), func(f Field) { // Unmarshal rejects malformed fields
+	// Unmarshal has rejected malformed fields.
+	_ = EachField(m.ProtoReflect().GetUnknown(), func(f Field) {
 		if f.Number == field && value == nil {
 			value = f.Bytes
 		}
@@ -89,6 +90,8 @@ func Unknown(m proto.Message, field protowire.Number) (value []byte) {
 
 // HasUnknown reports whether m has an unknown field with that number, of any wire type.
 func HasUnknown(m proto.Message, field protowire.Number) (found bool) {
-	_ = EachField(m.ProtoReflect().GetUnknown(), func(f Field) { found = found || f.Number == field })
+	_ = EachField(m.ProtoReflect().GetUnknown(), func(f Field) {
+		found = found || f.Number == field
+	})
 	return found
 }

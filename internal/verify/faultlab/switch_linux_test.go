@@ -19,11 +19,14 @@ func TestPacketsArriveAsDrawn(t *testing.T) {
 	}{
 		"a perfect network": {arrive: [2]int{packets, packets}, inOrder: true},
 		"jitter": {
-			faults: LinkFaults{DelayMost: time.Second}, arrive: [2]int{packets, packets}, inOrder: true,
+			faults: LinkFaults{DelayMost: time.Second}, arrive: [2]int{packets, packets},
+			inOrder: true,
 		},
-		"all lost":    {faults: LinkFaults{Loss: 1}, inOrder: true},
-		"some lost":   {faults: LinkFaults{Loss: 0.3}, arrive: [2]int{600, 800}, inOrder: true},
-		"all twice":   {faults: LinkFaults{Duplicate: 1}, arrive: [2]int{2000, 2000}, inOrder: true},
+		"all lost":  {faults: LinkFaults{Loss: 1}, inOrder: true},
+		"some lost": {faults: LinkFaults{Loss: 0.3}, arrive: [2]int{600, 800}, inOrder: true},
+		"all twice": {
+			faults: LinkFaults{Duplicate: 1}, arrive: [2]int{2000, 2000}, inOrder: true,
+		},
 		"other order": {faults: LinkFaults{Reorder: 0.3}, arrive: [2]int{packets, packets}},
 	} {
 		s, l := &Switch{random: rand.New(rand.NewPCG(1, 2))}, &link{faults: c.faults}

@@ -6,8 +6,9 @@
 //
 // Each simulated member runs the production event-loop code (package driver) with a real Raft log
 // and a state machine from package statemachine, which is the production store or a small map, on a
-// file system from package simdisk. The simulator replaces the scheduling of the member's goroutines.
-// Each is woken as in production and runs after a random delay, so that any interleaving can occur:
+// file system from package simdisk. The simulator replaces the scheduling of the member's
+// goroutines. Each is woken as in production and runs after a random delay, so that any
+// interleaving can occur:
 //
 //	network, clients ──> inbox ──> loop ──┬─ appends ──> log writer and its disk ─┐
 //	                       ^              └─ applies ──> applier ─────────────────┤

@@ -86,7 +86,8 @@ func (m *member) wipe() {
 		m.noteCrash()
 	}
 	m.halt()
-	m.disk, m.captured = simdisk.New(simdisk.Options{LazyRemove: statemachine.RemovedInBackground}), nil
+	m.disk = simdisk.New(simdisk.Options{LazyRemove: statemachine.RemovedInBackground})
+	m.captured = nil
 	m.served = served{}
 	m.joins, m.hasState, m.lost, m.wiped, m.reached = true, false, true, true, 0
 	if mu := w.mutant; mu != nil && mu.rebootstrap && slices.Contains(w.initial, m.id) {

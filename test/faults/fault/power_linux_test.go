@@ -50,6 +50,7 @@ func (b *trial) mountFaulty(below, dir string) *faultlab.Disk {
 		b.T.Skipf("SKIPPED: %v", err)
 	}
 	b.Release(d.Close)
-	b.T.Cleanup(func() { d.Set(faultlab.DiskFaults{}) }) // a process that is blocked on it cannot exit
+	// A process that is blocked on the disk cannot exit.
+	b.T.Cleanup(func() { d.Set(faultlab.DiskFaults{}) })
 	return d
 }

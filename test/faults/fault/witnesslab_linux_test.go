@@ -161,7 +161,9 @@ func (l *witnessLab) startSeaweedFS(dir string) witnessServer {
 	return witnessServer{
 		location: "s3://witness/kvorum?endpoint=" + endpoint,
 		impair: func(m int, how impairment) {
-			delay := faultlab.LinkFaults{DelayLeast: 75 * time.Millisecond, DelayMost: 75 * time.Millisecond}
+			delay := faultlab.LinkFaults{
+				DelayLeast: 75 * time.Millisecond, DelayMost: 75 * time.Millisecond,
+			}
 			to := map[impairment]faultlab.LinkFaults{partitioned: {Loss: 1}, slow: delay}[how]
 			from := to
 			if how == failing { // requests on open connections arrive, but their responses are lost

@@ -56,7 +56,9 @@ func serve(address string, handler http.Handler) (*http.Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	server := &http.Server{Handler: netutil.GuardOrigin(handler), ReadHeaderTimeout: 10 * time.Second}
+	server := &http.Server{
+		Handler: netutil.GuardOrigin(handler), ReadHeaderTimeout: 10 * time.Second,
+	}
 	go func() { _ = server.Serve(listener) }() // returns on Close
 	return server, nil
 }

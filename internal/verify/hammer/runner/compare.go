@@ -92,7 +92,8 @@ func (f *CompareFlags) Run(
 	var both [2]target
 	for i, text := range systems {
 		both[i] = target{
-			endpoints: netutil.SplitAddress(text), flags: &f.Flags, progress: progress, before: &space{},
+			endpoints: netutil.SplitAddress(text), flags: &f.Flags, progress: progress,
+			before: &space{},
 		}
 		members, err := both[i].members(ctx)
 		if err != nil {

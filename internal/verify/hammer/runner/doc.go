@@ -5,12 +5,12 @@
 // rounds. A comparison alternates between two systems. Package hammer generates the load, package
 // workload issues the requests, and package checker verifies the history.
 //
-// Package runner injects process, network and disk faults into a cluster during a load, and reverts
-// them. A seed determines the type, target and time of each fault, so a run can be repeated.
-// Plan.Run runs on the caller's goroutine and reverts every fault before it returns.
+// A Plan injects process, network and disk faults into a cluster during a load, and reverts them. A
+// seed determines the type, target and time of each fault, so a run can be repeated. Plan.Run runs
+// on the caller's goroutine and reverts every fault before it returns.
 //
-// Package runner samples the resource usage of the members and of this process during a load,
-// from the members' /metrics endpoints and from the operating system. A Gauge samples in the
-// background until Stop is called. If a member does not respond, the reading is skipped and the
-// error is recorded. Flags retrieves a member's command line.
+// A Gauge samples the resource usage of the members and of this process during a load, from the
+// members' /metrics endpoints and from the operating system. It samples in the background until
+// Stop is called. If a member does not respond, the reading is skipped and the error is recorded.
+// GaugeFlags retrieves a member's command line.
 package runner

@@ -32,8 +32,14 @@ var faultKinds = []struct {
 		name: "blackout", group: process, action: "kill", undo: "start", all: true,
 		text: "were killed simultaneously",
 	},
-	{name: "delay", group: networkFault, undo: "mend", text: "had 50 ms of network delay to its peers"},
-	{name: "jitter", group: networkFault, undo: "mend", text: "had 0 to 100 ms of network delay to its peers"},
+	{
+		name: "delay", group: networkFault, undo: "mend",
+		text: "had 50 ms of network delay to its peers",
+	},
+	{
+		name: "jitter", group: networkFault, undo: "mend",
+		text: "had 0 to 100 ms of network delay to its peers",
+	},
 	{name: "loss", group: networkFault, undo: "mend", text: "had 10% packet loss"},
 	{name: "duplicate", group: networkFault, undo: "mend", text: "received duplicate packets"},
 	{name: "reorder", group: networkFault, undo: "mend", text: "received reordered packets"},
@@ -97,7 +103,8 @@ func NewPlan(list string, every time.Duration, seed uint64) (Plan, error) {
 		}
 		if !found {
 			return p, usage.Errorf("--faults %q: expected a comma-separated list of %s; %s, %s "+
-				"or %s for a whole group; or %s", text, FaultNames(), process, networkFault, storage, AnyFault)
+				"or %s for a whole group; or %s", text, FaultNames(), process, networkFault,
+				storage, AnyFault)
 		}
 	}
 	if every < minInterval {

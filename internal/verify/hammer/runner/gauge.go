@@ -86,10 +86,10 @@ type Gauge struct {
 	done      chan struct{}
 }
 
-// StartGauge starts sampling the members at the given endpoints, and this process, which is listed last.
-// names optionally maps endpoints to display names. config is nil if the members do not use TLS.
-// user, unless it is nil, logs in where the metrics require that.
-// onSize is called with a member's database size after each reading, from several goroutines.
+// StartGauge starts sampling the members at the given endpoints, and this process, which is listed
+// last. names optionally maps endpoints to display names. config is nil if the members do not use
+// TLS. user, unless it is nil, logs in where the metrics require that. onSize is called with a
+// member's database size after each reading, from several goroutines.
 func StartGauge(
 	endpoints []string, names map[string]string, config *tls.Config, user *url.Userinfo,
 	onSize func(Store),

@@ -9,8 +9,8 @@ import (
 	"github.com/kvorum/kvorum/internal/util/secret"
 )
 
-// GaugeFlags returns the command-line arguments of the member at endpoint, without the program name and
-// with secrets redacted. Kvorum and etcd both expose them without authentication; for other
+// GaugeFlags returns the command-line arguments of the member at endpoint, without the program name
+// and with secrets redacted. Kvorum and etcd both expose them without authentication; for other
 // servers, Flags returns nil. Settings from the environment or a configuration file are not
 // included.
 func GaugeFlags(ctx context.Context, endpoint string, config *tls.Config) []string {

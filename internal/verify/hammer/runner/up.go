@@ -60,7 +60,7 @@ func (u UpCluster) Members() (names []string, err error) {
 	return names, err
 }
 
-// FaultNames implements FaultTarget.
+// Names implements FaultTarget.
 func (u UpCluster) Names(endpoints []string) map[string]string {
 	// on an error, no names are known
 	resp, _ := devcluster.Send(u.Dir, devcluster.Request{Action: "status"})
