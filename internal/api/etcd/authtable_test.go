@@ -30,6 +30,7 @@ import (
 	"github.com/kvorum/kvorum/internal/api/etcd/v3electionpb"
 	"github.com/kvorum/kvorum/internal/api/etcd/v3lockpb"
 	"github.com/kvorum/kvorum/internal/api/grpcserver"
+	"github.com/kvorum/kvorum/internal/feature/witness"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/access"
@@ -364,7 +365,7 @@ func openAuthMember(t *testing.T) (
 			TickInterval:   5 * time.Millisecond,
 			Authentication: access.Authentication{BcryptCost: 4},
 		},
-	})
+	}, witness.Attach)
 	if err != nil {
 		t.Fatal(err)
 	}

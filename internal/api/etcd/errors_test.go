@@ -56,7 +56,8 @@ func TestErrorTable(t *testing.T) {
 // stop the member.
 var withoutRow = map[string]bool{
 	"store.ErrNewerFormat": true, "store.ErrUnknownCommand": true,
-	"store.ErrVersionDecrease": true, "server.ErrTooOld": true,
+	"store.ErrVersionDecrease": true, "member.ErrTooOld": true,
+	"member.ErrNeedsRepair": true, "member.ErrOutdated": true,
 	// Internal, or reported by RaftAdmin with its own messages.
 	"maintenance.ErrNothingNew": true,
 	"replica.ErrNoSuccessor":    true, "store.ErrMembershipChanged": true,
@@ -67,10 +68,10 @@ var withoutRow = map[string]bool{
 	// Returned only for requests to a peer.
 	"peerrpc.ErrNoReport": true, "monitor.ErrConfigMissing": true,
 	"auth.ErrMalformed": true, "auth.ErrOptions": true, "replica.ErrBroken": true,
-	"replica.ErrRemoved": true, "replica.ErrWiped": true, "server.ErrRemoved": true,
-	"server.ErrWiped": true, "store.ErrMemberWiped": true,
-	"server.ErrNoData": true, "server.ErrHasQuorum": true, "handshake.ErrLeftBehind": true,
-	"handshake.ErrInitialStateMismatch": true, "server.ErrSharedURL": true,
+	"replica.ErrRemoved": true, "replica.ErrWiped": true, "member.ErrRemoved": true,
+	"member.ErrWiped": true, "store.ErrMemberWiped": true,
+	"member.ErrNoData": true, "member.ErrHasQuorum": true, "handshake.ErrLeftBehind": true,
+	"handshake.ErrInitialStateMismatch": true, "member.ErrSharedURL": true,
 	"handshake.ErrRehearsalOnOriginal": true,
 	// Shown only in the console's log view. A transaction whose comparison fails gets a normal
 	// response.
