@@ -22,7 +22,8 @@ RACE_QUICK_PACKAGES = ./replica ./replica/transport ./client ./client/session ./
 	./internal/api/grpcserver ./internal/member/admission ./internal/util/budget
 # These tests of bulk data and of limits take most of that time, so only "make race" has them.
 RACE_SLOW_TESTS = RespectsInflightBytes|BrokenStreamResumes|SurvivesRandomBreaks|HostileFrames|RapidReset
-RACE_SAMPLED_PACKAGES = . ./replica/raftlog ./replica/archive ./internal/member ./internal/api/etcd
+RACE_SAMPLED_PACKAGES = ./replica/raftlog ./replica/archive ./internal/member ./internal/api/etcd \
+	./internal/testutil/embedded
 RACE_SAMPLED_TESTS = ThreeMembers|Concurrent|ReadersDuring|ReadWhile|OneWriter|Watch|KeepAlive|InFlight|UnderAWrite|Begin|Abandon|Forwards|OneRevision|ReplaceOverServers|FencingToken|CheckedAfterWaiting|LateCleanup|CleanupNeeds|CancellationKeeps
 # The packages whose tests run under qemu-user.
 ARM64_PACKAGES = $(QUICK_PACKAGES) ./replica/raftlog ./internal/storage/...
@@ -218,7 +219,8 @@ suite.test-restore-tenants = cd test/procedures/drills && $(GO) test -v -timeout
 ## run the h2spec conformance tests against the gRPC server
 define suite.test-http2
 cd tools && $(GO) build -o ../bin/h2spec github.com/summerwind/h2spec/cmd/h2spec
-$(GO) test . ./internal/api/grpcserver -run TestH2spec -count=1 -v -args -h2spec=$(CURDIR)/bin/h2spec
+$(GO) test ./internal/testutil/embedded ./internal/api/grpcserver -run TestH2spec -count=1 -v \
+  -args -h2spec=$(CURDIR)/bin/h2spec
 endef
 
 ##@ Kubernetes

@@ -33,8 +33,8 @@ var forbidden = []struct {
 		module: "go.etcd.io/etcd/client/v3",
 		reason: "use package client; only an embedded member returns etcd's client",
 		except: func(f *goFile) bool {
-			return f.dir == "." || f.dir == "cmd/kvorum" && f.isTest() ||
-				within(f.dir, "examples/colour")
+			return f.dir == "." || (f.dir == "cmd/kvorum" && f.isTest()) ||
+				within(f.dir, "examples/colour", "internal/testutil/embedded")
 		},
 	},
 	{

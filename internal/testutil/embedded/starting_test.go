@@ -1,4 +1,4 @@
-package kvorum_test
+package embedded
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package kvorum_test
+package embedded
 
 import (
 	"errors"
@@ -26,7 +26,7 @@ var stopForm = regexp.MustCompile(`([a-z/]+) \(([^()]+)\)`)
 // pathsOf parses the indented lines of the section "Request paths" of ARCHITECTURE.md. A line with
 // a deeper indentation continues the previous path.
 func pathsOf(t *testing.T) map[string][]stop {
-	text, err := os.ReadFile("ARCHITECTURE.md")
+	text, err := os.ReadFile("../../../ARCHITECTURE.md")
 	if err != nil {
 		t.Fatal(err)
 	}
