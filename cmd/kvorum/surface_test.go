@@ -19,7 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/descriptorpb"
 
-	"github.com/kvorum/kvorum/internal/testutil/changelog"
+	"github.com/kvorum/kvorum/internal/testutil/repolint"
 )
 
 // surface is the externally visible API of a binary: its commands and their flags, gRPC services
@@ -46,7 +46,7 @@ func TestReleasedSurface(t *testing.T) {
 	if err != nil || len(records) != 1 {
 		t.Fatalf("want the record of only the latest release, got %q: %v", records, err)
 	}
-	steps := changelog.UpgradeSteps(t, filepath.Join("..", ".."), changelog.Newest)
+	steps := repolint.UpgradeSteps(t, filepath.Join("..", ".."), repolint.NewestRelease)
 	heading := ""
 	for line := range strings.Lines(readFile(t, records[0])) {
 		item, isItem := strings.CutPrefix(strings.TrimSuffix(line, "\n"), "\t")

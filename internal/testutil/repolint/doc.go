@@ -3,6 +3,6 @@
 // working links, and a documented reason for every dependency. A violation fails "go test ./..."
 // with the file, the line and a remedy.
 //
-// The package has no importable code. Every exception needs a reason, and an unused exception fails
-// the test too.
+// Every exception needs a reason, and an unused exception fails the test too. The only importable
+// code reads the changelog, for the tests that require an upgrade step for each break.
 package repolint

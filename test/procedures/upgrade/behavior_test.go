@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/testutil/changelog"
+	"github.com/kvorum/kvorum/internal/testutil/repolint"
 	"github.com/kvorum/kvorum/test/harness"
 )
 
@@ -28,7 +28,7 @@ const lastRelease = "0.7.0"
 // TestBehavior compares the current source with the last release.
 func TestBehavior(t *testing.T) {
 	t.Parallel()
-	compare(t, changelog.Newest, harness.Release(t, lastRelease), harness.Program(t, "kvorum"),
+	compare(t, repolint.NewestRelease, harness.Release(t, lastRelease), harness.Program(t, "kvorum"),
 		[]change{
 			{`snapshot save db$`, `^exit 0$`, "`snapshot save` without a quorum or with logical"},
 		})
@@ -73,7 +73,7 @@ var states = []struct {
 // compare takes a cluster of each binary through the states. The newer one must have all results of
 // the older one, except for exactly the changes. It may have more fields and metrics.
 func compare(t *testing.T, section, older, newer string, changes []change) {
-	notices := changelog.UpgradeSteps(t, harness.Builder(t).Repo, section)
+	notices := repolint.UpgradeSteps(t, harness.Builder(t).Repo, section)
 	for _, c := range changes {
 		if !strings.Contains(notices, c.notice) {
 			t.Errorf(`CHANGELOG.md lacks %q under "Before you upgrade"`, c.notice)

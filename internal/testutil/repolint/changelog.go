@@ -1,4 +1,4 @@
-package changelog
+package repolint
 
 import (
 	"os"
@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// Newest selects the first section, whose heading changes when it is released.
-const Newest = ""
+// NewestRelease selects the first section, whose heading changes when it is released.
+const NewestRelease = ""
 
 // UpgradeSteps returns the text under "Before you upgrade" in a release's section, as one line.
 func UpgradeSteps(t testing.TB, repository, release string) string {
