@@ -100,6 +100,56 @@ func TestLayersImportDownward(t *testing.T) {
 	}
 }
 
+// featureOf returns the name of the feature that dir belongs to, or "".
+func featureOf(dir string) string {
+	below, isFeature := strings.CutPrefix(dir, "internal/feature/")
+	if !isFeature {
+		return ""
+	}
+	name, _, _ := strings.Cut(below, "/")
+	return name
+}
+
+// TestFeaturesStandAlone keeps each feature deletable. Logical clusters run whole members, so they
+// are above the other features.
+func TestFeaturesStandAlone(t *testing.T) {
+	for dir, targets := range importGraph(t) {
+		from := featureOf(dir)
+		for _, target := range targets {
+			to := featureOf(target)
+			if from != "" && from != "logical" && to != "" && to != from {
+				t.Errorf("%s imports %s: connect them through a policy of package member", dir,
+					target)
+			}
+		}
+	}
+}
+
+func TestOnlyNodeWiresFeatures(t *testing.T) {
+	const wiring = "internal/node/features.go"
+	opens := regexp.MustCompile(`(?m)^[^/]*\bmember\.Open\(`)
+	for _, file := range files(t, ".go") {
+		if strings.HasSuffix(file, "_test.go") || within(file, "internal/testutil") {
+			continue
+		}
+		if found := opens.MatchString(readFile(t, file)); found != (file == wiring) {
+			t.Errorf("%s: only %s, and always that file, calls member.Open", file, wiring)
+		}
+	}
+}
+
+func TestFeaturesDescribeTheirAttachment(t *testing.T) {
+	for dir := range importGraph(t) {
+		if dir != "internal/feature/"+featureOf(dir) {
+			continue
+		}
+		doc := readFile(t, dir+"/doc.go")
+		if !strings.Contains(doc, "// # Attachment\n") || !strings.Contains(doc, "// Elsewhere: ") {
+			t.Errorf(`%s/doc.go needs a section "Attachment" with a paragraph "Elsewhere:"`, dir)
+		}
+	}
+}
+
 func TestLibrariesDoNotLinkTheServer(t *testing.T) {
 	graph := importGraph(t)
 	visited := make(map[string]bool)
