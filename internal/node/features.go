@@ -15,7 +15,7 @@ import (
 // each of them sets.
 
 // rootFeatures returns the features of the member that has the machine's ports and data directory.
-func rootFeatures(cfg *Config, machine *logical.Machine) []member.Feature {
+func rootFeatures(cfg *Config, machine tenants) []member.Feature {
 	return []member.Feature{
 		witness.Attach,
 		autopilot.Attach,

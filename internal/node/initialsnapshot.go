@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/feature/logical"
 	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member"
@@ -131,7 +130,7 @@ func (e joiner) withInitialSnapshot(
 // checkPlainRestore rejects the cases in which a restore involves more than one database.
 func checkPlainRestore(ctx context.Context, member member.Config, l *restore.Loaded) error {
 	const remedy = `: restore it with "kvorum snapshot restore"`
-	if clusters, err := logical.Entries(l.Outside.Catalog); err != nil || len(clusters) > 0 {
+	if listsClusters(l.Outside.Catalog) {
 		return errors.New("the snapshot lists logical clusters" + remedy)
 	}
 	if member.Archive == nil {

@@ -16,7 +16,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/api/portmux"
-	"github.com/kvorum/kvorum/internal/feature/logical"
 	"github.com/kvorum/kvorum/internal/member/admission"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
 	"github.com/kvorum/kvorum/internal/util/netutil"
@@ -62,10 +61,11 @@ func (l *listeners) close() {
 	}
 }
 
-// split demultiplexes the protocols on each socket. divert, unless it is nil, takes the clients of
+// split demultiplexes the protocols on each socket. machine takes the clients of
 // logical clusters. split returns the listeners for the gRPC traffic of this member's peers, and
 // for the peers of logical clusters.
-func (l *listeners) split(divert logical.Divert) (peers, logicalPeers []net.Listener) {
+func (l *listeners) split(machine tenants) (peers, logicalPeers []net.Listener) {
+	divert := machine.Divert
 	clients := portmux.Config{Protocols: portmux.Both, Divert: divert}
 	if len(l.httpClient) > 0 {
 		clients.Protocols = portmux.OnlyGRPC
@@ -81,7 +81,7 @@ func (l *listeners) split(divert logical.Divert) (peers, logicalPeers []net.List
 		{l.httpClient, httpClients, &l.clientPorts},
 		{l.metrics, monitoring, &l.metricsPorts},
 		{l.rest, httpClients, &l.restPorts},
-		{l.peer, portmux.Config{Protocols: portmux.Both, Mark: logical.PeerMark}, &l.peerPorts},
+		{l.peer, portmux.Config{Protocols: portmux.Both, Mark: machine.PeerMark()}, &l.peerPorts},
 	} {
 		for _, listener := range group.listeners {
 			*group.into = append(*group.into, split(listener, group.cfg))
@@ -260,4 +260,15 @@ func (c *Config) listenError(flag string, u *url.URL, err error) error {
 	}
 	return usage.Errorf("cannot listen on %s (%w): choose another address with --%s", at, cause,
 		flag)
+}
+
+// rejectTenants returns a portmux.Config.Divert that closes the connections which divert would
+// take. The metrics port describes the machine and all of its logical clusters.
+func rejectTenants(divert portmux.Divert) portmux.Divert {
+	return func(conn net.Conn) func(net.Conn) {
+		if divert(conn) == nil {
+			return nil
+		}
+		return func(conn net.Conn) { _ = conn.Close() }
+	}
 }

@@ -8,11 +8,16 @@ import (
 	"io"
 	"maps"
 	"net"
+	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
 
+	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/internal/api/console"
+	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/api/portmux"
+	"github.com/kvorum/kvorum/internal/api/rest"
 	"github.com/kvorum/kvorum/internal/feature/backup"
 	"github.com/kvorum/kvorum/internal/feature/logical"
 	"github.com/kvorum/kvorum/internal/member"
@@ -21,7 +26,7 @@ import (
 )
 
 // openMachine prepares the process's part in logical clusters, and connects cfg to it.
-func openMachine(cfg *Config, clients *certificates, leftBehind bool) (*logical.Machine, error) {
+func openMachine(cfg *Config, clients *certificates, leftBehind bool) (tenants, error) {
 	root := *cfg // Open changes cfg
 	root.Server.InitialCluster = maps.Clone(cfg.Server.InitialCluster)
 	root.Server.Name = cmp.Or(cfg.Server.Name, member.DefaultName)
@@ -33,7 +38,7 @@ func openMachine(cfg *Config, clients *certificates, leftBehind bool) (*logical.
 		Open: func(ctx context.Context, c member.Config, w logical.Wiring) (logical.Member, error) {
 			return openLogicalMember(ctx, &root, c, w)
 		},
-		Listen: func(port int, divert logical.Divert) (io.Closer, error) {
+		Listen: func(port int, divert portmux.Divert) (io.Closer, error) {
 			return root.listenLogical(urls, port, clients, divert)
 		},
 	})
@@ -43,7 +48,51 @@ func openMachine(cfg *Config, clients *certificates, leftBehind bool) (*logical.
 	cfg.Server.Store.CatalogChanged = m.CatalogChanged
 	cfg.Server.CheckRemoval = m.Removals.CheckRemoval
 	cfg.Server.CheckReplacement = m.Removals.CheckReplacement
-	return m, nil
+	return machine{m, cfg.Hosting}, nil
+}
+
+// machine implements tenants.
+type machine struct {
+	*logical.Machine
+	hosting logical.Hosting
+}
+
+func (machine) PeerMark() string { return logical.PeerMark }
+
+func (m machine) Joined(*member.Server) <-chan struct{} { return m.Ready() }
+
+func (m machine) Register(
+	root *member.Server, d *servers, pages *etcdhttp.Config, page *console.Config,
+) {
+	clusterspb.RegisterClustersServer(d.grpc, m.Service())
+	clusterspb.RegisterClusterMaintenanceServer(d.grpc, m.Service())
+	root.Monitor.ServeLogicalFacts(m.Monitor.Facts)
+	d.metrics.WatchClusters(m.LocalMembers)
+	page.Clusters, page.Maintenance = m.Monitor.Status, m.Service()
+	pages.Machine = m.NewReadiness()
+	if !m.hosting.AllowOpenClusters {
+		pages.Protect = func(h http.Handler) http.Handler {
+			return m.protect(h, rest.OnlyRoot(root.Auth, h))
+		}
+	}
+}
+
+// protect selects the handler for the root's metrics and profiles, which describe all
+// tenants. Without tenants they are open, as in etcd.
+func (m machine) protect(open, closed http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if m.hosting.ForbidOpenClusters || m.HasClusters() {
+			closed.ServeHTTP(w, r)
+			return
+		}
+		open.ServeHTTP(w, r)
+	})
+}
+
+// listsClusters reports whether a catalog has any logical cluster, or is unreadable.
+func listsClusters(catalog map[uint64]string) bool {
+	clusters, err := logical.Entries(catalog)
+	return err != nil || len(clusters) > 0
 }
 
 // logicalURLs returns the URLs whose hosts and schemes the ports of logical clusters use.
@@ -71,7 +120,7 @@ func (all ports) Close() (err error) {
 
 // listenLogical implements logical.Config.Listen.
 func (c *Config) listenLogical(
-	urls []*url.URL, port int, t *certificates, divert logical.Divert,
+	urls []*url.URL, port int, t *certificates, divert portmux.Divert,
 ) (io.Closer, error) {
 	var all ports
 	for i, u := range urls {
@@ -97,17 +146,6 @@ func (c *Config) listenLogical(
 	return all, nil
 }
 
-// rejectTenants returns a portmux.Config.Divert that closes the connections which divert would
-// take. The metrics port describes the machine and all of its logical clusters.
-func rejectTenants(divert logical.Divert) logical.Divert {
-	return func(conn net.Conn) func(net.Conn) {
-		if divert(conn) == nil {
-			return nil
-		}
-		return func(conn net.Conn) { _ = conn.Close() }
-	}
-}
-
 // logicalMember implements logical.Member.
 type logicalMember struct {
 	*Node
@@ -127,8 +165,8 @@ func openLogicalMember(
 	cfg.Program.Shared = !c.ShareProcessMetrics
 	inbox := portmux.NewInbox(new(net.TCPAddr))
 	l := &listeners{client: []net.Listener{inbox}}
-	l.split(nil)
-	n, err := start(ctx, cfg, l, nil, tenantFeatures(wiring))
+	l.split(noTenants{})
+	n, err := start(ctx, cfg, l, noTenants{}, tenantFeatures(wiring))
 	if err != nil {
 		return nil, err
 	}

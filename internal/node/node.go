@@ -11,7 +11,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/etcd"
 	"github.com/kvorum/kvorum/internal/feature/backup"
-	"github.com/kvorum/kvorum/internal/feature/logical"
 	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/handshake"
@@ -31,8 +30,8 @@ type Node struct {
 	member  *member.Server
 	backup  *backup.Archiver // nil without an archive
 	servers *servers
-	// machine runs the logical clusters. It is nil in a member of one.
-	machine *logical.Machine
+	// machine runs the logical clusters.
+	machine tenants
 	// stop signals runNode to shut down.
 	stop  context.CancelFunc
 	ready chan struct{}
@@ -87,7 +86,7 @@ func Reopen(ctx context.Context, cfg Config, last lifecycle.Failure) (_ *Node, e
 	}
 	gate := newPeerGate(&cfg, clientTLS, peerTLS, machine)
 	listeners.peerGate = gate
-	peers, logicalPeers := listeners.split(machine.Divert)
+	peers, logicalPeers := listeners.split(machine)
 	peers, logicalPeers = gate.guard(peers), gate.guard(logicalPeers)
 	cfg.Server.PeerListeners = peers
 	machine.Start(logicalPeers) // logical clusters serve while this member waits for its cluster
@@ -108,7 +107,7 @@ func Reopen(ctx context.Context, cfg Config, last lifecycle.Failure) (_ *Node, e
 // start opens a member that has found its cluster, and serves it on the listeners, which it closes
 // if it fails.
 func start(
-	ctx context.Context, cfg Config, listeners *listeners, machine *logical.Machine,
+	ctx context.Context, cfg Config, listeners *listeners, machine tenants,
 	features []member.Feature,
 ) (*Node, error) {
 	cfg.Program.Version, cfg.Server.Version = Version, Version
@@ -135,8 +134,8 @@ func start(
 		cfg: cfg, member: member, backup: archiver, machine: machine, ready: make(chan struct{}),
 		done: make(chan struct{}), redirected: make(chan time.Duration, 1),
 	}
-	if machine != nil {
-		machine.Attach(member, archiver)
+	machine.Attach(member, archiver)
+	if listeners.peerGate != nil {
 		listeners.peerGate.member.Store(member)
 	}
 	running, stop := context.WithCancel(context.Background())
@@ -197,7 +196,7 @@ func (n *Node) Health(ctx context.Context) health.Report { return n.member.Monit
 func (n *Node) ReleaseMemory() { n.member.ReleaseCaches() }
 
 // HasTenants reports whether the process also serves logical clusters.
-func (n *Node) HasTenants() bool { return n.machine != nil && n.machine.HasTenants() }
+func (n *Node) HasTenants() bool { return n.machine.HasTenants() }
 
 // DialInside returns an in-process connection to the gRPC services.
 func (n *Node) DialInside(ctx context.Context) (net.Conn, error) {
@@ -209,7 +208,7 @@ func (n *Node) runNode(ctx context.Context) {
 	defer close(n.done)
 	defer n.stop()
 	defer n.cfg.revocations.Close()
-	if n.machine != nil { // a logical cluster never bootstraps from flags
+	if n.cfg.tenant == "" { // a logical cluster never bootstraps from flags
 		defer announce(n.member.Local.ClusterID(), n.ID())()
 	}
 	ready := n.servers.guards.join.Joined

@@ -18,7 +18,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/feature/logical"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
@@ -54,7 +53,7 @@ type peerGate struct {
 	ownFile string
 	client  bootstrap.PeerClient
 	log     *slog.Logger
-	machine *logical.Machine
+	machine tenants
 	member  atomic.Pointer[member.Server] // nil until the member is open
 
 	mu sync.Mutex
@@ -64,7 +63,7 @@ type peerGate struct {
 	queried, logged time.Time
 }
 
-func newPeerGate(c *Config, clients, peers *certificates, machine *logical.Machine) *peerGate {
+func newPeerGate(c *Config, clients, peers *certificates, machine tenants) *peerGate {
 	o := clients.Options
 	isShared := func() bool {
 		return peers.used() && clients.used() && peers.Options.TrustsClientsOf(o)

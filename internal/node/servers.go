@@ -14,7 +14,6 @@ import (
 	"google.golang.org/grpc/stats"
 	"google.golang.org/grpc/test/bufconn"
 
-	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/api/console"
 	"github.com/kvorum/kvorum/internal/api/etcd"
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
@@ -22,7 +21,6 @@ import (
 	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/api/raftadmin"
 	"github.com/kvorum/kvorum/internal/api/rest"
-	"github.com/kvorum/kvorum/internal/feature/logical"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/member/monitor"
@@ -70,14 +68,11 @@ type servers struct {
 // startServers serves member on the listeners and takes ownership of them. stop requests a graceful
 // shutdown of the node.
 func startServers(
-	cfg *Config, member *member.Server, machine *logical.Machine, listeners *listeners,
+	cfg *Config, member *member.Server, machine tenants, listeners *listeners,
 	meter *metrics.Metrics, diag *diagnostics.Recorder, stop func(),
 ) (*servers, error) {
-	log, joined := cfg.Server.Logger, member.Ready()
-	if machine != nil {
-		joined = machine.Ready()
-	}
-	gate, joined := startAuthGate(cfg, member, joined)
+	log := cfg.Server.Logger
+	gate, joined := startAuthGate(cfg, member, machine.Joined(member))
 	d := &servers{
 		log: log, listeners: listeners, metrics: meter, diagnostics: diag,
 		draining: etcd.NewDraining(), failed: make(chan error, 1),
@@ -93,30 +88,18 @@ func startServers(
 		Member: newAdminMember(member), Health: d.services.Health(), Stop: stop,
 		OnShutdown: member.Auth.Audit.RecordShutdown,
 	})
-	if machine != nil {
-		clusterspb.RegisterClustersServer(d.grpc, machine.Service())
-		clusterspb.RegisterClusterMaintenanceServer(d.grpc, machine.Service())
-		member.Monitor.ServeLogicalFacts(machine.Monitor.Facts)
-		meter.WatchClusters(machine.LocalMembers)
-	}
+	pages, page := webConfig(cfg, member, meter, diag)
+	machine.Register(member, d, &pages, &page)
 	meter.Services(d.grpc.GetServiceInfo())
 	meter.Watch(member)
 	meter.RecordHistory(member)
-	diag.Shared = machine == nil
+	diag.Shared = cfg.Server.SharesMachine
 	diag.Follow(member.Local)
 	member.Reports.ServeReport(monitor.BundleReport, d.bundleReporter(cfg, member))
 	d.inProcess = bufconn.Listen(inProcessBytes)
-	pages := webConfig(cfg, member, machine, meter, diag)
+	pages.Console = console.New(console.MemberOf(member), page)
 	pages.Member = d.guards.join.Member(member.Local)
 	pages.LogPosition = member.Monitor.LogPosition
-	if machine != nil {
-		pages.Machine = machine.NewReadiness()
-	}
-	if machine != nil && !cfg.AllowOpenClusters {
-		pages.Protect = func(h http.Handler) http.Handler {
-			return protectTenants(cfg, machine, h, rest.OnlyRoot(member.Auth, h))
-		}
-	}
 	if cfg.HTTP.Gateway {
 		if d.gateway, err = etcdhttp.Dial(d.inProcess); err != nil {
 			return nil, fmt.Errorf("failed to connect the gateway: %w", err)
@@ -157,18 +140,6 @@ func startServers(
 	return d, nil
 }
 
-// protectTenants selects the handler for the root's metrics and profiles, which describe all
-// tenants. Without tenants they are open, as in etcd.
-func protectTenants(cfg *Config, machine *logical.Machine, open, closed http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if cfg.ForbidOpenClusters || machine.HasClusters() {
-			closed.ServeHTTP(w, r)
-			return
-		}
-		open.ServeHTTP(w, r)
-	})
-}
-
 // serveHTTP serves HTTP on the ports. If a startup handler already serves them, it switches that
 // handler over instead.
 func (d *servers) serveHTTP(ports []*portmux.Port, early *startupHandler, server *http.Server) {
@@ -207,18 +178,14 @@ func (d *servers) newGRPCServer(
 	})
 }
 
-// webConfig returns the configuration of the HTTP endpoints.
+// webConfig returns the configuration of the HTTP endpoints, and that of their console.
 func webConfig(
-	c *Config, member *member.Server, machine *logical.Machine, meter *metrics.Metrics,
-	diag *diagnostics.Recorder,
-) etcdhttp.Config {
+	c *Config, member *member.Server, meter *metrics.Metrics, diag *diagnostics.Recorder,
+) (etcdhttp.Config, console.Config) {
 	page := console.Config{ReadOnly: c.HTTP.ConsoleReadOnly, Notes: diag, History: meter.History}
 	page.Logger, page.Logical = c.Server.Logger, c.tenant
 	if c.Up != nil && c.tenant == "" {
 		page.Up = c.Up
-	}
-	if machine != nil {
-		page.Clusters, page.Maintenance = machine.Monitor.Status, machine.Service()
 	}
 	if c.Server.Archive != nil {
 		page.Archive = c.Server.Archive.Store
@@ -226,11 +193,10 @@ func webConfig(
 	}
 	return etcdhttp.Config{
 		Settings: c.HTTP.Settings, MaxRequestBytes: member.Local.MaxRequestBytes(),
-		Shared: machine == nil, Other: rest.New(rest.MemberOf(member), c.Server.Logger),
-		Console: console.New(console.MemberOf(member), page), Pprof: c.HTTP.Profiler,
+		Shared: c.Server.SharesMachine, Other: rest.New(rest.MemberOf(member), c.Server.Logger),
 		Metrics: meter.Handler(), Checks: meter, Migration: member.Monitor.MigrationStatus,
-		Logger: c.Server.Logger,
-	}
+		Pprof: c.HTTP.Profiler, Logger: c.Server.Logger,
+	}, page
 }
 
 func (d *servers) serve(listener net.Listener, serve func(net.Listener) error) {

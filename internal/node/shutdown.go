@@ -141,10 +141,11 @@ func (n *Node) withMachine(stop func() error) error {
 	var err error
 	var closing sync.WaitGroup
 	var tenants atomic.Bool // set while they stop; they apply their own deadlines
-	if n.machine != nil {
-		tenants.Store(n.machine.HasTenants())
-		closing.Go(func() { n.machine.Close(); tenants.Store(false) })
-	}
+	tenants.Store(n.machine.HasTenants())
+	closing.Go(func() {
+		n.machine.Close()
+		tenants.Store(false)
+	})
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/feature/logical"
 	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/handshake"
@@ -33,7 +32,7 @@ const (
 type starter struct {
 	joiner    // has a private copy of the configuration
 	listeners *listeners
-	machine   *logical.Machine
+	machine   tenants
 	began     time.Time
 
 	// The directory is observed once. A volume that is mounted later requires a restart.
@@ -66,7 +65,7 @@ type starter struct {
 // prepareMember returns the configuration with which to open the member. It may wait for other
 // members until ctx is canceled.
 func prepareMember(
-	ctx context.Context, cfg Config, l *listeners, machine *logical.Machine, last lifecycle.Failure,
+	ctx context.Context, cfg Config, l *listeners, machine tenants, last lifecycle.Failure,
 ) (member.Config, error) {
 	cfg.Server.InitialCluster = maps.Clone(cfg.Server.InitialCluster)
 	s := &starter{joiner: joiner{&cfg}, listeners: l, machine: machine}

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"log/slog"
-	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -114,7 +113,7 @@ func (c Config) ServeProbes(reason string) (stop func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	l.split(func(net.Conn) func(net.Conn) { return nil }) // no logical cluster is running
+	l.split(noTenants{})
 	l.serveProbes(etcdhttp.Waiting{Reason: reason}, c.Server.Logger)
 	return l.close, nil
 }

@@ -2,13 +2,11 @@ package recovery
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/feature/logical"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/internal/util/textutil"
@@ -43,29 +41,6 @@ func (s *Survey) addOldCopies() {
 			s.addOldCopy(c, 0)
 		}
 	}
-}
-
-// addOldCopiesOf adds the old copies of a logical cluster. One that was set aside together with
-// the root has the same name as the root's, so that --from selects both.
-func (s *Survey) addOldCopiesOf(e *logical.Entry) {
-	machine := s.options.DataDir
-	roots, rootsErr := datadir.ListOldCopies(vfs.Default, machine)
-	former, formerErr := e.FormerCopies(vfs.Default, machine)
-	err := errors.Join(rootsErr, formerErr)
-	for _, c := range roots {
-		dir, dirErr := e.MemberDir(vfs.Default, c.Path)
-		more, moreErr := e.FormerCopies(vfs.Default, c.Path)
-		former, err = append(former, more...), errors.Join(err, dirErr, moreErr)
-		if dir != "" {
-			c.Path = dir
-			c.Superseded = false // the later member of the root may never have hosted this cluster
-			s.addOldCopy(c, e.FirstRevision)
-		}
-	}
-	for _, c := range former {
-		s.addOldCopy(c, e.FirstRevision)
-	}
-	s.addUnlisted(err)
 }
 
 // addUnlisted adds a source for the copies that could not be listed, if err is not nil.

@@ -61,6 +61,9 @@ func (p Protocols) String() string {
 	return [...]string{"gRPC and HTTP", "gRPC", "HTTP"}[p]
 }
 
+// Divert returns nil, or the function that takes over a connection; see Config.Divert.
+type Divert = func(net.Conn) func(net.Conn)
+
 // Config configures a Port. The zero value uses the default limits and serves both protocols
 // without TLS.
 type Config struct {
@@ -79,7 +82,7 @@ type Config struct {
 	Rejected func(conn *tls.Conn, err error)
 	// Divert, if not nil, is called with each connection, which is a *tls.Conn after a handshake.
 	// If it returns a function, that takes the connection instead of a listener. Neither may block.
-	Divert func(net.Conn) (take func(net.Conn))
+	Divert Divert
 }
 
 // Port distributes the connections of one listener by protocol.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/feature/backup"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/util/wait"
@@ -44,13 +45,10 @@ type Config struct {
 
 	// Listen opens a client port on the hosts of the root's client URLs. It passes each connection
 	// to divert, as portmux.Config.Divert does.
-	Listen func(port int, divert Divert) (io.Closer, error)
+	Listen func(port int, divert portmux.Divert) (io.Closer, error)
 	// Open starts a member with its client APIs.
 	Open func(context.Context, member.Config, Wiring) (Member, error)
 }
-
-// Divert is the type of portmux.Config.Divert.
-type Divert = func(net.Conn) func(net.Conn)
 
 // Member is a running member of a logical cluster. Its methods are safe for concurrent use.
 type Member interface {

@@ -69,7 +69,7 @@ type router struct {
 }
 
 // divertFrom returns the portmux.Config.Divert of a cluster's own port.
-func (r *router) divertFrom(id uint64) Divert {
+func (r *router) divertFrom(id uint64) portmux.Divert {
 	return func(conn net.Conn) func(net.Conn) {
 		v := r.routed.add(conn, id, r.catalog.view)
 		return r.divert(v, v.entries[id], portmux.State(conn))

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/local"
@@ -28,7 +29,7 @@ type runner struct {
 	catalog   *catalog
 	resources *resources
 	set       *runnerSet
-	divert    Divert
+	divert    portmux.Divert
 
 	wake chan struct{}
 	done chan struct{}
