@@ -40,18 +40,30 @@ type tenants interface {
 // noTenants implements tenants for a node that hosts none, such as the member of a logical cluster.
 type noTenants struct{}
 
-func (noTenants) Divert(net.Conn) func(net.Conn)             { return nil }
-func (noTenants) PeerMark() string                           { return "" }
-func (noTenants) Start([]net.Listener)                       {}
-func (noTenants) RootFeature(*member.Assembly) error         { return nil }
-func (noTenants) Attach(*member.Server, *backup.Archiver)    {}
+func (noTenants) Divert(net.Conn) func(net.Conn) { return nil }
+
+func (noTenants) PeerMark() string { return "" }
+
+func (noTenants) Start([]net.Listener) {}
+
+func (noTenants) RootFeature(*member.Assembly) error { return nil }
+
+func (noTenants) Attach(*member.Server, *backup.Archiver) {}
+
 func (noTenants) Joined(root *member.Server) <-chan struct{} { return root.Ready() }
-func (noTenants) HasClusters() bool                          { return false }
-func (noTenants) HasTenants() bool                           { return false }
-func (noTenants) HasData() bool                              { return false }
-func (noTenants) HasCurrentCopies() bool                     { return false }
-func (noTenants) Close()                                     {}
+
+func (noTenants) HasClusters() bool { return false }
+
+func (noTenants) HasTenants() bool { return false }
+
+func (noTenants) HasData() bool { return false }
+
+func (noTenants) HasCurrentCopies() bool { return false }
+
+func (noTenants) Close() {}
 
 func (noTenants) Register(*member.Server, *servers, *etcdhttp.Config, *console.Config) {}
-func (noTenants) Positions() map[uint64]bootstrap.ClusterPosition                      { return nil }
-func (noTenants) Leave(context.Context, func(string) bool) error                       { return nil }
+
+func (noTenants) Positions() map[uint64]bootstrap.ClusterPosition { return nil }
+
+func (noTenants) Leave(context.Context, func(string) bool) error { return nil }
