@@ -19,7 +19,8 @@ QUICK_PACKAGES = ./client/... ./replica/core ./replica/group ./replica/transport
 RACE_PACKAGES = ./replica/... ./client/... ./internal/member/... ./internal/api/... \
 	./internal/kv/watch ./internal/kv/lease ./internal/kv/auth ./internal/util/budget \
 	./internal/util/tlsconfig ./internal/telemetry/metrics ./internal/cli/leasecmd/elector \
-	./internal/raft/leadertask ./internal/testutil/embedded
+	./internal/raft/leadertask ./internal/testutil/embedded \
+	$(addprefix ./internal/feature/,autopilot backup migration witness)
 LINT_MODULES = . test bench bench/hashicorp kubernetes kubernetes/chart tools examples/sqlite
 PLATFORMS = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
 comma := ,

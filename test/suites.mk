@@ -23,7 +23,7 @@ RACE_QUICK_PACKAGES = ./replica ./replica/transport ./client ./client/session ./
 # These tests of bulk data and of limits take most of that time, so only "make race" has them.
 RACE_SLOW_TESTS = RespectsInflightBytes|BrokenStreamResumes|SurvivesRandomBreaks|HostileFrames|RapidReset
 RACE_SAMPLED_PACKAGES = ./replica/raftlog ./replica/archive ./internal/member ./internal/api/etcd \
-	./internal/testutil/embedded
+	./internal/feature/migration ./internal/testutil/embedded
 RACE_SAMPLED_TESTS = ThreeMembers|Concurrent|ReadersDuring|ReadWhile|OneWriter|Watch|KeepAlive|InFlight|UnderAWrite|Begin|Abandon|Forwards|OneRevision|ReplaceOverServers|FencingToken|CheckedAfterWaiting|LateCleanup|CleanupNeeds|CancellationKeeps
 # The packages whose tests run under qemu-user.
 ARM64_PACKAGES = $(QUICK_PACKAGES) ./replica/raftlog ./internal/storage/...
@@ -133,7 +133,7 @@ suite.mutation = cd tools && $(GO) run ./mutation -C .. -budget $(or $(BUDGET),1
 suite.mutation-decisions = cd tools && $(GO) run ./mutation -C .. -conditions -require 90 -run '\.TestDecision' \
 	$(MUTATION_FLAGS) $(DECISION_FILES)
 ## fill and free the disks of members, with SEEDS (100) seeds from SEED (0)
-suite.test-disks = $(GO) test ./internal/member -count=1 -timeout 0 -run TestMembersOutliveTheirDisks \
+suite.test-disks = $(GO) test ./internal/feature/backup -count=1 -timeout 0 -run TestMembersOutliveTheirDisks \
 	-disk-seeds $(or $(SEEDS),100) -disk-first-seed $(or $(SEED),0)
 ## check the dependencies for known vulnerabilities
 suite.vulncheck = $(VULNCHECK) ./...
@@ -211,7 +211,7 @@ endef
 suite.test-autopilot = $(SYSTEM_TEST) -timeout 60m -v ./procedures/autopilot -args -rounds=$(or $(ROUNDS),50) -seed=$(or $(SEED),1) -overwrite=$(or $(OVERWRITE),1m)
 ## corrupt databases in TRIALS (1000) clusters, and run the storage model test
 define suite.test-corruption
-$(GO) test ./internal/member -count=1 -timeout 0 -parallel 16 -run TestCorruptionTrials -corruption-trials $(or $(TRIALS),1000)
+$(GO) test ./internal/feature/autopilot -count=1 -timeout 0 -parallel 16 -run TestCorruptionTrials -corruption-trials $(or $(TRIALS),1000)
 $(GO) test ./internal/kv/store -count=1 -timeout 0 -run TestProductionStorage -storage-seeds 32
 endef
 ## restore a secured root with TENANTS (50) logical clusters from its archive

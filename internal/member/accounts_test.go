@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"context"
@@ -14,7 +14,7 @@ import (
 // quorum.
 func TestKnownAccounts(t *testing.T) {
 	s, m, alice := withUsers(t)
-	m.refuse = replica.ErrNoLeader
+	m.Refuse = replica.ErrNoLeader
 	for _, c := range []struct {
 		who  auth.Caller
 		want string
@@ -34,7 +34,8 @@ func TestKnownAccounts(t *testing.T) {
 		}
 	}
 	got, err := s.Auth.KnownAccounts(auth.Internal(t.Context()))
-	if len(got.Users) != 2 || len(got.Roles) != 2 || string(got.Roles[1].Permissions[0].Key) != "k" {
+	if len(got.Users) != 2 || len(got.Roles) != 2 ||
+		string(got.Roles[1].Permissions[0].Key) != "k" {
 		t.Errorf("root got %+v, %v", got, err)
 	}
 	ctx := auth.WithCaller(t.Context(), alice)

@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"errors"
@@ -12,32 +12,22 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 )
-
-// openAlone opens the only member of a cluster in the directory d.
-func openAlone(t *testing.T, fs vfs.FS) *Server {
-	s, err := Open(migrationConfig(fs))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = s.Close() })
-	<-s.Ready()
-	return s
-}
 
 // TestDirectoryIsLockedWhileDatabaseIsOpen closes a member during a read.
 func TestDirectoryIsLockedWhileDatabaseIsOpen(t *testing.T) {
 	fs := vfs.NewMem()
-	s := openAlone(t, fs)
-	view, err := s.store.View()
+	s := membertest.OpenReady(t, membertest.SoleConfig(fs))
+	view, err := s.Store.View()
 	if err = errors.Join(err, s.Close()); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := datadir.Open(fs, "d"); err == nil {
+	if _, err := datadir.Open(fs, "data"); err == nil {
 		t.Fatal("the directory was unlocked while its database was open")
 	}
 	err = view.Close()
-	if _, opened := datadir.Open(fs, "d"); err != nil || opened != nil {
+	if _, opened := datadir.Open(fs, "data"); err != nil || opened != nil {
 		t.Errorf("after the last read: %v, %v", err, opened)
 	}
 }
@@ -76,12 +66,12 @@ func (w *copyWatcher) Open(name string, opts ...vfs.OpenOption) (vfs.File, error
 
 func TestRecoveryCopiesOnlyClosedDatabases(t *testing.T) {
 	fs := vfs.NewMem()
-	if err := openAlone(t, fs).Close(); err != nil {
+	if err := membertest.OpenReady(t, membertest.SoleConfig(fs)).Close(); err != nil {
 		t.Fatal(err)
 	}
-	member := restore.Survivor{DataDir: "d", Store: store.Options{FS: &copyWatcher{FS: fs}}}
+	member := restore.Survivor{DataDir: "data", Store: store.Options{FS: &copyWatcher{FS: fs}}}
 	_, err := member.Recover(t.Context(),
-		&restore.Job{Plan: restore.NewPlan(), Source: restore.Directory{Path: "d"}})
+		&restore.Job{Plan: restore.NewPlan(), Source: restore.Directory{Path: "data"}})
 	if err != nil {
 		t.Error(err)
 	}

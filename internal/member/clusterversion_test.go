@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"encoding/json"
@@ -13,26 +13,16 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/monitor"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/replica"
 )
-
-// peerWithVersion returns a peer that reports version, or does not respond if version is empty.
-func peerWithVersion(version string) fakePeers {
-	return fakePeers{answer: func(_ string, reply any) error {
-		if version == "" {
-			return errors.New("away")
-		}
-		b, err := json.Marshal(monitor.MemberView{ID: "b", Version: version})
-		reply.(*wrapperspb.BytesValue).Value = b
-		return err
-	}}
-}
 
 // TestClusterVersion follows a two-member cluster whose peer is down, then older, then down again,
 // then upgraded.
 func TestClusterVersion(t *testing.T) {
-	s, m := newTestServer(t)
+	s, m := membertest.OpenFake(t)
 	if s.Local.ClusterVersion() != "not_decided" || s.Local.StorageVersion() != "unknown" {
 		t.Errorf("before the first decision: %s, %s", s.Local.ClusterVersion(),
 			s.Local.StorageVersion())
@@ -48,13 +38,13 @@ func TestClusterVersion(t *testing.T) {
 		{"3.9.0", "3.7.0"},
 		{"3.6.1", "3.7.0"},
 	} {
-		s.Local.Peers = peerWithVersion(step.other)
-		s.upgrade.RaiseClusterVersion(t.Context())
-		before := m.proposed
-		s.upgrade.RaiseClusterVersion(t.Context())
-		if s.Local.ClusterVersion() != step.want || m.proposed != before {
+		s.Local.Peers = membertest.PeerWithVersion(step.other)
+		s.Upgrade.RaiseClusterVersion(t.Context())
+		before := m.Proposed
+		s.Upgrade.RaiseClusterVersion(t.Context())
+		if s.Local.ClusterVersion() != step.want || m.Proposed != before {
 			t.Errorf("peer version %q: %s, want %s; %d extra proposals", step.other,
-				s.Local.ClusterVersion(), step.want, m.proposed-before)
+				s.Local.ClusterVersion(), step.want, m.Proposed-before)
 		}
 	}
 	if s.Local.StorageVersion() != "3.7.0" {
@@ -64,10 +54,10 @@ func TestClusterVersion(t *testing.T) {
 
 // TestHoldKeepsClusterVersion runs a future release, which supports version 3.8.
 func TestHoldKeepsClusterVersion(t *testing.T) {
-	s, _ := newTestServer(t)
-	s.upgrade.Supported = store.Version{Major: 3, Minor: 8}
+	s, _ := membertest.OpenFake(t)
+	s.Upgrade.Supported = store.Version{Major: 3, Minor: 8}
 	peer := monitor.MemberView{ID: "b", Version: "3.8.0"}
-	s.Local.Peers = fakePeers{answer: func(_ string, reply any) (err error) {
+	s.Local.Peers = membertest.Peers{Respond: func(_ string, reply any) (err error) {
 		reply.(*wrapperspb.BytesValue).Value, err = json.Marshal(peer)
 		return err
 	}}
@@ -78,8 +68,8 @@ func TestHoldKeepsClusterVersion(t *testing.T) {
 		{true, false, "3.7.0"}, {false, true, "3.7.0"}, {false, false, "3.8.0"},
 		{true, true, "3.8.0"},
 	} {
-		s.upgrade.HoldUpgrade, peer.Features.Hold = step.leaderHolds, step.peerHolds
-		s.upgrade.RaiseClusterVersion(t.Context())
+		s.Upgrade.HoldUpgrade, peer.Features.Hold = step.leaderHolds, step.peerHolds
+		s.Upgrade.RaiseClusterVersion(t.Context())
 		if got := s.Local.ClusterVersion(); got != step.want {
 			t.Errorf("%+v: got %s", step, got)
 		}
@@ -89,15 +79,15 @@ func TestHoldKeepsClusterVersion(t *testing.T) {
 // TestOnlyLeaderSetsVersion checks that a follower proposes no version, and that a new leader does
 // so immediately.
 func TestOnlyLeaderSetsVersion(t *testing.T) {
-	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
-		s.Local.Peers = peerWithVersion("3.6.0")
+	inLeases(t, func(t *testing.T, s *membertest.Member, m *leaseMember) {
+		s.Local.Peers = membertest.PeerWithVersion("3.6.0")
 		m.lead(0xb, 4)
-		s.upgrade.Start(s.tasks)
+		s.Upgrade.Start(s.Supervisor())
 		synctest.Wait()
 		if got := s.Local.ClusterVersion(); got != "not_decided" {
 			t.Errorf("a follower has set %s", got)
 		}
-		m.lead(testMember, 5)
+		m.lead(membertest.FakeID, 5)
 		synctest.Wait()
 		if got := s.Local.ClusterVersion(); got != "3.6.0" {
 			t.Errorf("the leader has set %s", got)
@@ -106,19 +96,19 @@ func TestOnlyLeaderSetsVersion(t *testing.T) {
 }
 
 // TestVersionInTheLog checks that a new leader does not propose a version that an unapplied entry
-// has already set.
+// hasLease already set.
 func TestVersionInTheLog(t *testing.T) {
-	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
-		s.Local.Peers = peerWithVersion("3.6.0")
+	inLeases(t, func(t *testing.T, s *membertest.Member, m *leaseMember) {
+		s.Local.Peers = membertest.PeerWithVersion("3.6.0")
 		m.read = func() error { // the read waits until the log is applied
 			return s.Requests.ProposeAsCaller(t.Context(), &pb.InternalRaftRequest{
 				ClusterVersionSet: &membershippb.ClusterVersionSetRequest{Ver: "3.7.0"},
 			})
 		}
-		s.upgrade.RaiseClusterVersion(t.Context())
-		if got := s.Local.ClusterVersion(); got != "3.7.0" || len(m.proposed) != 1 {
+		s.Upgrade.RaiseClusterVersion(t.Context())
+		if got := s.Local.ClusterVersion(); got != "3.7.0" || len(m.Proposed) != 1 {
 			t.Errorf("%s after %d proposals, want only the entry from the log", got,
-				len(m.proposed))
+				len(m.Proposed))
 		}
 	})
 }
@@ -127,11 +117,11 @@ func TestVersionInTheLog(t *testing.T) {
 // start and leaves its directory usable.
 func TestOldBinaryIsRejected(t *testing.T) {
 	fs := vfs.NewMem()
-	cfg := Config{
+	cfg := member.Config{
 		FS: fs, DataDir: "data", Store: store.Options{Deterministic: true},
 		Limits: replica.Limits{SegmentBytes: 64 << 10},
 	}
-	s, err := Open(cfg)
+	s, err := membertest.Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -142,13 +132,13 @@ func TestOldBinaryIsRejected(t *testing.T) {
 	if err := errors.Join(err, s.Close()); err != nil {
 		t.Fatal(err)
 	}
-	cfg.apiVersion = "3.6.9"
-	if _, err = Open(cfg); !errors.Is(err, ErrTooOld) ||
+	cfg.SetAPIVersion("3.6.9")
+	if _, err = membertest.Open(cfg); !errors.Is(err, member.ErrTooOld) ||
 		!strings.Contains(err.Error(), "start the release that last ran on this directory") {
 		t.Errorf("version 3.6.9 on a cluster of 3.7.0: %v", err)
 	}
-	cfg.apiVersion = "3.8.0"
-	if s, err = Open(cfg); err != nil {
+	cfg.SetAPIVersion("3.8.0")
+	if s, err = membertest.Open(cfg); err != nil {
 		t.Fatalf("a newer binary: %v", err)
 	}
 	if err := s.Close(); err != nil {

@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"context"
@@ -7,29 +7,14 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/integrity"
-	"github.com/kvorum/kvorum/replica/group"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 )
-
-// fakePeers responds on behalf of all other members.
-type fakePeers struct {
-	grpc.ClientConnInterface
-	answer func(method string, reply any) error
-}
-
-func (p fakePeers) Conn(group.MemberID) (grpc.ClientConnInterface, error) { return p, nil }
-
-func (p fakePeers) Invoke(
-	_ context.Context, method string, _, reply any, _ ...grpc.CallOption,
-) error {
-	return p.answer(method, reply)
-}
 
 // TestDivergedMemberIsFound checks that a mismatch between two members raises a cluster-wide
 // alarm, because neither has a majority. A peer that is unreachable or at a different index raises
@@ -37,14 +22,14 @@ func (p fakePeers) Invoke(
 func TestDivergedMemberIsFound(t *testing.T) {
 	for _, c := range []struct {
 		name    string
-		answer  func(s *Server) func(string, any) error
+		answer  func(s *membertest.Member) func(string, any) error
 		corrupt bool
 	}{
-		{"the same", func(s *Server) func(string, any) error {
+		{"the same", func(s *membertest.Member) func(string, any) error {
 			return func(_ string, reply any) error {
 				switch r := reply.(type) {
 				case *wrapperspb.BytesValue:
-					r.Value = integrity.EncodeCheckpoints(s.store.Checkpoints())
+					r.Value = integrity.EncodeCheckpoints(s.Store.Checkpoints())
 				case *pb.HashKVResponse:
 					resp, err := s.Maintenance.Checker.Cluster.HashKV(context.Background(),
 						&pb.HashKVRequest{})
@@ -54,11 +39,11 @@ func TestDivergedMemberIsFound(t *testing.T) {
 				return nil
 			}
 		}, false},
-		{"other hashes", func(s *Server) func(string, any) error {
+		{"other hashes", func(s *membertest.Member) func(string, any) error {
 			return func(_ string, reply any) error {
 				switch r := reply.(type) {
 				case *wrapperspb.BytesValue:
-					list := s.store.Checkpoints()
+					list := s.Store.Checkpoints()
 					list[len(list)-1].Hash++
 					r.Value = integrity.EncodeCheckpoints(list)
 				case *pb.HashKVResponse:
@@ -71,7 +56,7 @@ func TestDivergedMemberIsFound(t *testing.T) {
 				return nil
 			}
 		}, true},
-		{"another index", func(s *Server) func(string, any) error {
+		{"another index", func(s *membertest.Member) func(string, any) error {
 			return func(_ string, reply any) error {
 				switch r := reply.(type) {
 				case *wrapperspb.BytesValue:
@@ -83,10 +68,10 @@ func TestDivergedMemberIsFound(t *testing.T) {
 				return nil
 			}
 		}, false},
-		{"no response", func(*Server) func(string, any) error {
+		{"no response", func(*membertest.Member) func(string, any) error {
 			return func(string, any) error { return errors.New("gone") }
 		}, false},
-		{"nonsense", func(*Server) func(string, any) error {
+		{"nonsense", func(*membertest.Member) func(string, any) error {
 			return func(_ string, reply any) error {
 				if r, ok := reply.(*wrapperspb.BytesValue); ok {
 					r.Value = []byte("nonsense")
@@ -96,9 +81,9 @@ func TestDivergedMemberIsFound(t *testing.T) {
 		}, false},
 	} {
 		for _, check := range []string{"rolling", "keys", "start"} {
-			s, _ := newTestServer(t)
-			s.mustPut(t, "k", "v")
-			s.Local.Peers = fakePeers{answer: c.answer(s)}
+			s, _ := membertest.OpenFake(t)
+			s.MustPut(t, "k", "v")
+			s.Local.Peers = membertest.Peers{Respond: c.answer(s)}
 			var err error
 			switch check {
 			case "rolling":
@@ -112,7 +97,8 @@ func TestDivergedMemberIsFound(t *testing.T) {
 				}
 				continue
 			}
-			if got := s.store.AlarmActive(pb.AlarmType_CORRUPT, testMember); got != c.corrupt {
+			got := s.Store.AlarmActive(pb.AlarmType_CORRUPT, membertest.FakeID)
+			if got != c.corrupt {
 				t.Errorf("%s, %s: the alarm is raised: %v", c.name, check, got)
 			}
 		}
@@ -122,9 +108,9 @@ func TestDivergedMemberIsFound(t *testing.T) {
 // TestBackgroundWorkWithAuthentication checks that internal tasks need no credentials while clients
 // do.
 func TestBackgroundWorkWithAuthentication(t *testing.T) {
-	s, _ := newTestServer(t)
-	s.cfg.Tuning.QuotaBytes = 25 << 10
-	s.Local.Peers = fakePeers{answer: func(string, any) error { return errors.New("gone") }}
+	s, _ := membertest.OpenFake(t)
+	setQuota(s, 25<<10)
+	s.Local.Peers = membertest.Peers{Respond: func(string, any) error { return errors.New("gone") }}
 	ctx := auth.Internal(t.Context())
 	_, err1 := s.Accounts.UserAdd(ctx, &pb.AuthUserAddRequest{
 		Name: auth.Root, Options: &authpb.UserAddOptions{NoPassword: true},
@@ -144,7 +130,7 @@ func TestBackgroundWorkWithAuthentication(t *testing.T) {
 	if err := s.Space.Propose(t.Context(), compact); err != nil {
 		t.Errorf("auto-compaction: %v", err)
 	}
-	s.Local.Peers = fakePeers{answer: func(_ string, reply any) error {
+	s.Local.Peers = membertest.Peers{Respond: func(_ string, reply any) error {
 		resp, err := s.Maintenance.Checker.Cluster.HashKV(context.Background(), &pb.HashKVRequest{})
 		proto.Merge(reply.(*pb.HashKVResponse), resp)
 		reply.(*pb.HashKVResponse).Hash++
@@ -153,16 +139,16 @@ func TestBackgroundWorkWithAuthentication(t *testing.T) {
 	if !s.Maintenance.Checker.CheckKeys(t.Context(), 0) {
 		t.Error("the states are not compared")
 	}
-	if !s.store.AlarmActive(pb.AlarmType_CORRUPT, testMember) {
+	if !s.Store.AlarmActive(pb.AlarmType_CORRUPT, membertest.FakeID) {
 		t.Error("the CORRUPT alarm is not raised")
 	}
 	if _, err := s.Keys.Put(t.Context(), &pb.PutRequest{Key: []byte("k"), Value: make([]byte,
-		25<<10)}); err == nil || s.store.AlarmActive(pb.AlarmType_NOSPACE, testMember) {
+		25<<10)}); err == nil || s.Store.AlarmActive(pb.AlarmType_NOSPACE, membertest.FakeID) {
 		t.Errorf("a put without a user: %v", err)
 	}
 	if _, err := s.Keys.Put(ctx, &pb.PutRequest{Key: []byte("k"), Value: make([]byte,
 		25<<10)}); !errors.Is(err, store.ErrNoSpace) ||
-		!s.store.AlarmActive(pb.AlarmType_NOSPACE, testMember) {
+		!s.Store.AlarmActive(pb.AlarmType_NOSPACE, membertest.FakeID) {
 		t.Errorf("a put over the quota: %v", err)
 	}
 }

@@ -1,73 +1,18 @@
-package member
+package member_test
 
 import (
 	"context"
 	"fmt"
-	"io"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 )
-
-// files returns the content of all files below dir.
-func files(t *testing.T, fs vfs.FS, dir string, into map[string][]byte) map[string][]byte {
-	t.Helper()
-	names, err := fs.List(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, name := range names {
-		path := fs.PathJoin(dir, name)
-		info, err := fs.Stat(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if info.IsDir() {
-			files(t, fs, path, into)
-			continue
-		}
-		f, err := fs.Open(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		content, err := io.ReadAll(f)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_ = f.Close()
-		into[path] = content
-	}
-	return into
-}
-
-func diskOf(t *testing.T, content map[string][]byte) *vfs.MemFS {
-	t.Helper()
-	fs := vfs.NewMem()
-	for path, b := range content {
-		if err := fs.MkdirAll(fs.PathDir(path), 0o700); err != nil {
-			t.Fatal(err)
-		}
-		writeFile(t, fs, path, string(b))
-	}
-	return fs
-}
-
-func writeFile(t *testing.T, fs vfs.FS, path, text string) {
-	t.Helper()
-	f, err := fs.Create(path, vfs.WriteCategoryUnspecified)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := f.Write([]byte(text)); err != nil {
-		t.Fatal(err)
-	}
-	if err := f.Close(); err != nil {
-		t.Fatal(err)
-	}
-}
 
 const corruptionKeys = 60
 
@@ -77,9 +22,11 @@ func value(i int) string { return strings.Repeat(fmt.Sprintf("value %d ", i), 20
 // either start with all acknowledged writes, or fail with an error that names the file.
 func TestCorruptFiles(t *testing.T) {
 	t.Parallel()
-	config := func(fs vfs.FS) Config { return Config{DataDir: "data", FS: fs, Limits: smallLog} }
+	config := func(fs vfs.FS) member.Config {
+		return member.Config{DataDir: "data", FS: fs, Limits: membertest.SmallLog}
+	}
 	fs := vfs.NewMem()
-	s, err := Open(config(fs))
+	s, err := membertest.Open(config(fs))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,8 +40,8 @@ func TestCorruptFiles(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	whole := files(t, fs, "data", make(map[string][]byte))
-	if got := startAndRead(t, config(diskOf(t, whole))); got != nil {
+	whole := membertest.ReadFiles(t, fs, "data", make(map[string][]byte))
+	if got := startAndRead(t, config(membertest.DiskOf(t, whole))); got != nil {
 		t.Fatalf("the intact copy: %v", got)
 	}
 	refused, started := 0, 0
@@ -115,7 +62,7 @@ func TestCorruptFiles(t *testing.T) {
 					damaged[p] = c
 				}
 				damaged[path] = b
-				err := startAndRead(t, config(diskOf(t, damaged)))
+				err := startAndRead(t, config(membertest.DiskOf(t, damaged)))
 				switch {
 				case err == nil:
 					started++
@@ -140,7 +87,7 @@ func TestCorruptFiles(t *testing.T) {
 
 // startAndRead starts a member and reads all keys. It returns the startup error, or an error that
 // starts with "lost" if data is missing.
-func startAndRead(t *testing.T, cfg Config) (err error) {
+func startAndRead(t *testing.T, cfg member.Config) (err error) {
 	t.Helper()
 	fatal := make(chan error, 1)
 	// A real process would exit here. Pebble keeps retrying, so this must not block.
@@ -150,7 +97,7 @@ func startAndRead(t *testing.T, cfg Config) (err error) {
 		default:
 		}
 	}
-	s, err := Open(cfg)
+	s, err := membertest.Open(cfg)
 	defer func() {
 		select {
 		case err = <-fatal:

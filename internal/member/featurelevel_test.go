@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"encoding/json"
@@ -14,16 +14,18 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/raft/engine"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/transport"
 )
 
 // peerWithFeatures returns a peer that reports f, or does not respond if f is nil.
-func peerWithFeatures(f *memberspb.Features) fakePeers {
-	return fakePeers{answer: func(_ string, reply any) error {
+func peerWithFeatures(f *memberspb.Features) membertest.Peers {
+	return membertest.Peers{Respond: func(_ string, reply any) error {
 		if f == nil {
 			return errors.New("unreachable")
 		}
@@ -34,9 +36,9 @@ func peerWithFeatures(f *memberspb.Features) fakePeers {
 }
 
 func TestFeatureLevelWaitsForAllMembers(t *testing.T) {
-	s, m := newTestServer(t)
+	s, m := membertest.OpenFake(t)
 	var peering transport.Config
-	s.handshaker.Configure(&peering, nil)
+	s.Handshaker.Configure(&peering, nil)
 	for _, step := range []struct {
 		name string
 		peer *memberspb.Features
@@ -54,10 +56,10 @@ func TestFeatureLevelWaitsForAllMembers(t *testing.T) {
 		{"peer at level 4", &memberspb.Features{Supported: 4}, false, 4},
 		{"newer peer", &memberspb.Features{Supported: 7}, false, 5},
 	} {
-		s.Local.Peers, s.upgrade.HoldUpgrade = peerWithFeatures(step.peer), step.hold
-		s.upgrade.RaiseFeatureLevel(t.Context())
-		if got := s.Local.FeatureLevel(); got != step.want || m.proposed != int(step.want) {
-			t.Errorf("%s: level %d after %d proposals, want %d", step.name, got, m.proposed,
+		s.Local.Peers, s.Upgrade.HoldUpgrade = peerWithFeatures(step.peer), step.hold
+		s.Upgrade.RaiseFeatureLevel(t.Context())
+		if got := s.Local.FeatureLevel(); got != step.want || m.Proposed != int(step.want) {
+			t.Errorf("%s: level %d after %d proposals, want %d", step.name, got, m.Proposed,
 				step.want)
 		}
 	}
@@ -75,12 +77,13 @@ func TestFeatureLevelWaitsForAllMembers(t *testing.T) {
 // unless it is held, and that a forced new cluster keeps the level.
 func TestFeatureLevelOfNewCluster(t *testing.T) {
 	for hold, want := range map[bool]uint64{false: level.Max, true: 0} {
-		cfg := Config{
+		cfg := member.Config{
 			FS: vfs.NewMem(), DataDir: "data", Store: store.Options{Deterministic: true},
-			Limits: replica.Limits{SegmentBytes: 64 << 10}, Tuning: Tuning{HoldUpgrade: hold},
+			Limits: replica.Limits{SegmentBytes: 64 << 10},
+			Tuning: member.Tuning{HoldUpgrade: hold},
 		}
 		for range 2 {
-			s, err := Open(cfg)
+			s, err := membertest.Open(cfg)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -98,12 +101,12 @@ func TestFeatureLevelOfNewCluster(t *testing.T) {
 }
 
 // slowMember commits each proposal after twice the viewTimeout.
-type slowMember struct{ *fakeMember }
+type slowMember struct{ *membertest.Engine }
 
 func (m slowMember) Submit(command []byte, _ *replica.Proposal) (engine.Proposal, error) {
 	p, end := replica.NewProposal()
 	time.AfterFunc(2*monitor.ViewTimeout, func() {
-		committed, _ := m.fakeMember.Submit(command, nil)
+		committed, _ := m.Engine.Submit(command, nil)
 		end(committed.Result())
 	})
 	return p, nil
@@ -113,15 +116,15 @@ func (m slowMember) Submit(command []byte, _ *replica.Proposal) (engine.Proposal
 // but not for a slow disk.
 func TestFirstFeatureLevelTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, m := newTestServer(t)
+		s, m := membertest.OpenFake(t)
 		s.Local.Engine, s.Local.Peers = slowMember{m}, peerWithFeatures(nil)
 		began := time.Now()
-		s.upgrade.DecideFirstLevel(t.Context())
+		s.Upgrade.DecideFirstLevel(t.Context())
 		if took := time.Since(began); took != monitor.ViewTimeout || s.Local.FeatureLevel() != 0 {
 			t.Errorf("unreachable member: level %d after %v", s.Local.FeatureLevel(), took)
 		}
 		s.Local.Peers = peerWithFeatures(&memberspb.Features{Supported: level.Max})
-		s.upgrade.DecideFirstLevel(t.Context())
+		s.Upgrade.DecideFirstLevel(t.Context())
 		if got := s.Local.FeatureLevel(); got != level.Max {
 			t.Errorf("slow disk: level %d", got)
 		}
@@ -130,15 +133,15 @@ func TestFirstFeatureLevelTimeout(t *testing.T) {
 
 func TestPeerBeforeTheOldestReleaseIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, _ := newTestServer(t)
+		s, _ := membertest.OpenFake(t)
 		var peering transport.Config
-		s.handshaker.Configure(&peering, nil)
+		s.Handshaker.Configure(&peering, nil)
 		for _, step := range []struct {
 			release  string
 			level    uint64
 			rejected bool
 		}{{"0.4.0", 3, true}, {"0.6.0", 4, false}, {"0.5.0", 4, true}, {"0.7.0", 5, false}} {
-			s.Local.Peers = fakePeers{answer: func(_ string, reply any) error {
+			s.Local.Peers = membertest.Peers{Respond: func(_ string, reply any) error {
 				b, err := json.Marshal(monitor.MemberView{ID: "b", Kvorum: step.release})
 				reply.(*wrapperspb.BytesValue).Value = b
 				return err

@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"errors"
@@ -8,13 +8,15 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 )
 
 // TestForceNewClusterSkipsLostRevisions forces a cluster twice. Only the first time removes voters.
 func TestForceNewClusterSkipsLostRevisions(t *testing.T) {
-	l := &live{t: t}
-	old := l.three(func() vfs.FS { return vfs.NewMem() })
+	l := membertest.NewCluster(t)
+	old := l.StartThree(func() vfs.FS { return vfs.NewMem() })
 	a, before := old[0], old[0].Local.Revision()
 	for _, m := range old[1:] {
 		if err := m.Close(); err != nil {
@@ -26,7 +28,7 @@ func TestForceNewClusterSkipsLostRevisions(t *testing.T) {
 			t.Fatal(err)
 		}
 		var err error
-		a, err = l.restart(a, func(c *Config) { c.ForceNewCluster = force })
+		a, err = l.Restart(a, func(c *member.Config) { c.ForceNewCluster = force })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -34,7 +36,7 @@ func TestForceNewClusterSkipsLostRevisions(t *testing.T) {
 		if got := a.Local.Revision(); got != before+restore.RevisionBump {
 			t.Errorf("forced: %t: revision %d follows %d", force, got, before)
 		}
-		if id, err := a.dir.Read(); err != nil || !id.Forced {
+		if id, err := a.Dir.Read(); err != nil || !id.Forced {
 			t.Errorf("forced: %t: a salvage could replay the log without the jump: %v", force, err)
 		}
 		_, err = a.Keys.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), Revision: before})

@@ -1,13 +1,10 @@
-package member
+package member_test
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"math/rand/v2"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -17,57 +14,16 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/handshake"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/testutil/faultfs"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
-// three starts a cluster of three that has the key k, and returns its members.
-func (l *live) three(mem func() vfs.FS) []*liveMember {
-	l.t.Helper()
-	initial := make(map[string][]string)
-	var configs []Config
-	for range 3 {
-		listener, url := l.listen()
-		cfg := l.config(listener)
-		cfg.FS = mem()
-		initial[cfg.Name] = []string{url}
-		configs = append(configs, cfg)
-	}
-	var out []*liveMember
-	for _, cfg := range configs {
-		cfg.InitialCluster = maps.Clone(initial)
-		out = append(out, l.open(cfg))
-	}
-	for _, m := range out {
-		<-m.Ready()
-	}
-	out[0].mustPut(l.t, "k", "1")
-	return out
-}
-
-// restart starts a member with its existing directory and address.
-func (l *live) restart(m *liveMember, change func(*Config)) (*liveMember, error) {
-	l.t.Helper()
-	cfg := m.cfg
-	cfg.PeerListeners = nil
-	for _, old := range m.cfg.PeerListeners {
-		cfg.PeerListeners = append(cfg.PeerListeners, l.listenAt(old.Addr().String()))
-	}
-	if change != nil {
-		change(&cfg)
-	}
-	s, err := Open(cfg)
-	if err != nil {
-		return nil, err
-	}
-	l.t.Cleanup(func() { _ = s.Close() })
-	return &liveMember{s, cfg}, nil
-}
-
-func forced(c *Config) { c.ForceNewCluster = true }
+func forced(c *member.Config) { c.ForceNewCluster = true }
 
 // TestForceNewCluster loses two of three members. The survivor must continue alone with its data
 // and IDs, accept new members, and ignore the flag on a restart. Returning members must stop with a
@@ -75,14 +31,14 @@ func forced(c *Config) { c.ForceNewCluster = true }
 func TestForceNewCluster(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	l := &live{t: t}
-	old := l.three(func() vfs.FS { return vfs.NewMem() })
+	l := membertest.NewCluster(t)
+	old := l.StartThree(func() vfs.FS { return vfs.NewMem() })
 	for _, m := range old {
 		if err := m.Close(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	a, err := l.restart(old[0], forced)
+	a, err := l.Restart(old[0], forced)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,11 +59,11 @@ func TestForceNewCluster(t *testing.T) {
 		!a.Monitor.Meter.Measure().Forced {
 		t.Errorf("the status does not show --force-new-cluster: %v, %v", s, err)
 	}
-	a.mustPut(t, "k", "2")
+	a.MustPut(t, "k", "2")
 
 	// Together, the other two could revive the old cluster.
 	for _, m := range old[1:] {
-		b, err := l.restart(m, nil)
+		b, err := l.Restart(m, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -122,26 +78,26 @@ func TestForceNewCluster(t *testing.T) {
 		}
 	}
 
-	listener, url := l.listen()
+	listener, url := l.Listen()
 	added, err := a.Cluster.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{url}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := l.join(a, group.MemberID(added.Member.ID), listener, url)
+	d := l.Join(a, group.MemberID(added.Member.ID), listener, url)
 	if _, err := waitVoter(ctx, a, d.Local.ID()); err != nil {
 		t.Fatal(err)
 	}
 	if err := a.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if a, err = l.restart(a, forced); err != nil {
+	if a, err = l.Restart(a, forced); err != nil {
 		t.Fatal(err)
 	}
 	<-a.Ready()
 	if table := a.Local.MemberTable(); len(table.Rows) != 2 {
 		t.Errorf("after a restart with the flag, the table is %+v", table)
 	}
-	for _, m := range []*liveMember{a, d} {
+	for _, m := range []*membertest.Member{a, d} {
 		if got, err := m.Keys.Range(ctx, &pb.RangeRequest{Key: []byte("k")}); err != nil ||
 			len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "2" {
 			t.Errorf("at %s: %v, %v", m.Local.ID(), got, err)
@@ -152,30 +108,30 @@ func TestForceNewCluster(t *testing.T) {
 // TestForceNewClusterIsRefused checks that the flag is rejected, without side effects, if there is
 // no data or the cluster has a quorum.
 func TestForceNewClusterIsRefused(t *testing.T) {
-	l := &live{t: t}
-	empty := Config{DataDir: "data", FS: vfs.NewMem(), ForceNewCluster: true}
-	if s, err := Open(empty); !errors.Is(err, ErrNoData) {
+	l := membertest.NewCluster(t)
+	empty := member.Config{DataDir: "data", FS: vfs.NewMem(), ForceNewCluster: true}
+	if s, err := membertest.Open(empty); !errors.Is(err, member.ErrNoData) {
 		t.Errorf("without data: %v, %v", s, err)
 	}
 	if _, err := empty.FS.Stat("data"); err == nil {
 		t.Error("without data: the directory was created")
 	}
-	old := l.three(func() vfs.FS { return vfs.NewMem() })
+	old := l.StartThree(func() vfs.FS { return vfs.NewMem() })
 	if err := old[0].Close(); err != nil {
 		t.Fatal(err)
 	}
 	asked := make(chan string, 2)
-	_, err := l.restart(old[0], func(c *Config) {
+	_, err := l.Restart(old[0], func(c *member.Config) {
 		forced(c)
 		c.HasQuorum = func(_ context.Context, urls []string) bool {
 			asked <- urls[0]
 			return true
 		}
 	})
-	if !errors.Is(err, ErrHasQuorum) || len(asked) != 2 {
+	if !errors.Is(err, member.ErrHasQuorum) || len(asked) != 2 {
 		t.Errorf("with a quorum: %v, %d members probed", err, len(asked))
 	}
-	a, err := l.restart(old[0], nil)
+	a, err := l.Restart(old[0], nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -187,11 +143,12 @@ func TestForceNewClusterIsRefused(t *testing.T) {
 
 // addTail appends uncommitted entries to the Raft log of a stopped member: a put, the removal of
 // this member, and another put. It returns the last index.
-func addTail(t *testing.T, m *liveMember, leader group.MemberID) (last uint64) {
+func addTail(t *testing.T, m *membertest.Member, leader group.MemberID) (last uint64) {
 	t.Helper()
 	log, err := raftlog.Open(raftlog.Options{
-		FS: m.cfg.FS, Dir: datadir.LogPath(m.cfg.FS, m.cfg.DataDir), SegmentSizeBytes: 64 << 10,
-		Identity: raftlog.Identity{Cluster: m.Local.ClusterID(), Member: m.Local.ID()},
+		FS: m.Config.FS, Dir: datadir.LogPath(m.Config.FS, m.Config.DataDir),
+		SegmentSizeBytes: 64 << 10,
+		Identity:         raftlog.Identity{Cluster: m.Local.ClusterID(), Member: m.Local.ID()},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -237,31 +194,6 @@ func addTail(t *testing.T, m *liveMember, leader group.MemberID) (last uint64) {
 	return last
 }
 
-// crashes collects two crash images before each write operation: one without any unsynced data and
-// one with all of it.
-type crashes struct {
-	mem *vfs.MemFS
-
-	mu     sync.Mutex
-	on     bool
-	left   []vfs.FS
-	before []string
-}
-
-func (c *crashes) MaybeError(op errorfs.Op) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.on && op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
-		all := vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(1, 1))}
-		c.left = append(c.left, c.mem.CrashClone(vfs.CrashCloneCfg{}), c.mem.CrashClone(all))
-		name := fmt.Sprint("operation ", op.Kind, " on ", op.Path)
-		c.before = append(c.before, name, name)
-	}
-	return nil
-}
-
-func (c *crashes) String() string { return "crashes" }
-
 // TestForceNewClusterCrash simulates a power loss before each file operation of
 // --force-new-cluster, and restarts the member without the flag. It must be either in the old
 // cluster with no uncommitted entry applied, or in the new one with its whole log applied.
@@ -269,10 +201,10 @@ func TestForceNewClusterCrash(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	l := &live{t: t}
-	c := &crashes{mem: vfs.NewCrashableMem()}
-	first := vfs.FS(c.mem)
-	old := l.three(func() vfs.FS {
+	l := membertest.NewCluster(t)
+	c := &membertest.Crashes{Mem: vfs.NewCrashableMem()}
+	first := vfs.FS(c.Mem)
+	old := l.StartThree(func() vfs.FS {
 		fs := first
 		first = vfs.NewMem()
 		return fs
@@ -283,27 +215,24 @@ func TestForceNewClusterCrash(t *testing.T) {
 		}
 	}
 	last := addTail(t, old[0], old[1].Local.ID())
-	c.on = true
-	a, err := l.restart(old[0], func(cfg *Config) {
+	a, err := l.Restart(old[0], func(cfg *member.Config) {
 		forced(cfg)
-		cfg.FS = errorfs.Wrap(c.mem, c)
+		cfg.FS = errorfs.Wrap(c.Mem, c)
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.mu.Lock()
-	c.on = false
-	c.mu.Unlock()
+	c.Stop()
 	if err := a.Close(); err != nil {
 		t.Fatal(err)
 	}
 	outcomes := make(map[int]int)
-	for i, fs := range append(c.left, c.mem) {
+	for i, fs := range append(c.Images, c.Mem) {
 		before := "the end"
-		if i < len(c.before) {
-			before = c.before[i]
+		if i < len(c.Before) {
+			before = c.Before[i]
 		}
-		m, err := l.restart(old[0], func(cfg *Config) { cfg.FS = fs })
+		m, err := l.Restart(old[0], func(cfg *member.Config) { cfg.FS = fs })
 		if err != nil {
 			t.Fatalf("crash %d, before %s: %v", i, before, err)
 		}
@@ -343,17 +272,17 @@ func TestForceNewClusterCrash(t *testing.T) {
 func TestJoinerIsLeftBehind(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	l := &live{t: t}
-	old := l.three(func() vfs.FS { return vfs.NewMem() })
-	listener, url := l.listen()
+	l := membertest.NewCluster(t)
+	old := l.StartThree(func() vfs.FS { return vfs.NewMem() })
+	listener, url := l.Listen()
 	err1 := old[0].Close()
-	old[1].mustPut(t, "k", "2")
+	old[1].MustPut(t, "k", "2")
 	added, err2 := old[1].Cluster.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{url}})
 	if err := errors.Join(err1, err2, old[1].Close(), old[2].Close()); err != nil {
 		t.Fatal(err)
 	}
-	joiner := l.join(old[1], group.MemberID(added.Member.ID), listener, url)
-	if _, err := l.restart(old[0], forced); err != nil {
+	joiner := l.Join(old[1], group.MemberID(added.Member.ID), listener, url)
+	if _, err := l.Restart(old[0], forced); err != nil {
 		t.Fatal(err)
 	}
 	select {
@@ -369,7 +298,8 @@ func TestJoinerIsLeftBehind(t *testing.T) {
 func TestReadErrorForcesNoEmptyCluster(t *testing.T) {
 	for fault := range faultfs.EachReadFault() {
 		fs := vfs.NewMem()
-		s, err := Open(Config{DataDir: "data", FS: fault.On(fs), ForceNewCluster: true})
+		cfg := member.Config{DataDir: "data", FS: fault.On(fs), ForceNewCluster: true}
+		s, err := membertest.Open(cfg)
 		if err == nil {
 			t.Fatalf("%v: the member has started; Close: %v", fault.Err(), s.Close())
 		}

@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"errors"
@@ -10,73 +10,70 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/handshake"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 )
 
 // newCluster holds the configurations of three members that have not started yet, and a backup to
 // restore on some of them.
 type newCluster struct {
-	l       *live
-	backup  savedSnapshot
-	configs []Config
+	l       *membertest.Cluster
+	backup  map[string][]byte // the files of the data directory "backup"
+	configs []member.Config
 }
 
 func prepareCluster(t *testing.T) *newCluster {
 	t.Helper()
-	source, _ := newTestServer(t)
-	source.mustPut(t, "k", "1")
-	source.mustPut(t, "k", "2")
-	s := &newCluster{l: &live{t: t}, backup: snapshotOf(t, source)}
+	cfg := membertest.SoleConfig(vfs.NewMem())
+	cfg.DataDir = "backup"
+	source := membertest.OpenReady(t, cfg)
+	source.MustPut(t, "k", "1")
+	source.MustPut(t, "k", "2")
+	membertest.MustSucceed(t)(nil, source.Close())
+	backup := membertest.ReadFiles(t, cfg.FS, cfg.DataDir, make(map[string][]byte))
+	s := &newCluster{l: membertest.NewCluster(t), backup: backup}
 	initial := make(map[string][]string)
 	for range 3 {
-		listener, url := s.l.listen()
-		cfg := s.l.config(listener)
+		listener, url := s.l.Listen()
+		cfg := s.l.Config(listener)
 		initial[cfg.Name], cfg.InitialCluster = []string{url}, initial
 		s.configs = append(s.configs, cfg)
 	}
 	return s
 }
 
-// restore imports the backup into an empty data directory for a member.
+// restore creates the data directory of a member from the backup.
 func (s *newCluster) restore(member int) {
-	s.l.t.Helper()
+	s.l.T.Helper()
 	cfg := &s.configs[member]
-	cfg.FS = vfs.NewMem()
-	if _, err := importSnapshot(*cfg, s.backup, 0); err != nil {
-		s.l.t.Fatal(err)
+	cfg.FS = membertest.DiskOf(s.l.T, s.backup)
+	job := &restore.Job{
+		Source: restore.Directory{Path: "backup"}, Revisions: restore.Revisions{Exact: true},
+	}
+	if _, err := membertest.Restore(s.l.T.Context(), *cfg, job); err != nil {
+		s.l.T.Fatal(err)
 	}
 }
 
-func (s *newCluster) start(member int) *liveMember {
-	s.l.t.Helper()
-	m, err := s.l.restart(&liveMember{cfg: s.configs[member]}, nil)
+func (s *newCluster) start(member int) *membertest.Member {
+	s.l.T.Helper()
+	m, err := s.l.Restart(&membertest.Member{Config: s.configs[member]}, nil)
 	if err != nil {
-		s.l.t.Fatal(err)
+		s.l.T.Fatal(err)
 	}
 	return m
 }
 
-func (m *liveMember) value(t *testing.T) string {
-	t.Helper()
-	resp, err := m.Keys.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), Serializable: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(resp.Kvs) == 0 {
-		return ""
-	}
-	return string(resp.Kvs[0].Value)
-}
-
-func (m *liveMember) mustStop(t *testing.T, says string) {
+func mustStop(t *testing.T, m *membertest.Member, says string) {
 	t.Helper()
 	<-m.Done() // relies on go test -timeout
 	if err := m.Err(); !errors.Is(err, handshake.ErrInitialStateMismatch) ||
 		!strings.Contains(err.Error(), says) {
-		t.Errorf("%s stopped with %v, want it to contain %q", m.cfg.Name, err, says)
+		t.Errorf("%s stopped with %v, want it to contain %q", m.Config.Name, err, says)
 	}
 }
 
@@ -90,10 +87,10 @@ func TestInitialStatesMustMatch(t *testing.T) {
 	s.restore(0)
 	first := s.start(0)
 	second := s.start(1)
-	second.mustStop(t, "m1 started with 1 key at revision 3. Nothing has been written yet")
+	mustStop(t, second, "m1 started with 1 key at revision 3. Nothing has been written yet")
 	third := s.start(2)
-	third.mustStop(t, "kvorum restore with the same --rev")
-	third.mustStop(t, "Decide which restore point is correct")
+	mustStop(t, third, "kvorum restore with the same --rev")
+	mustStop(t, third, "Decide which restore point is correct")
 	select {
 	case <-first.Ready():
 		t.Error("the first member is serving alone")
@@ -101,8 +98,8 @@ func TestInitialStatesMustMatch(t *testing.T) {
 		t.Errorf("the first member stopped: %v", first.Err())
 	default:
 	}
-	members := []*liveMember{first}
-	for i, m := range []*liveMember{second, third} {
+	members := []*membertest.Member{first}
+	for i, m := range []*membertest.Member{second, third} {
 		if err := m.Close(); err != nil && !errors.Is(err, handshake.ErrInitialStateMismatch) {
 			t.Error(err)
 		}
@@ -111,8 +108,8 @@ func TestInitialStatesMustMatch(t *testing.T) {
 	}
 	for _, m := range members {
 		<-m.Ready()
-		if got := m.value(t); got != "2" {
-			t.Errorf("%s has %q", m.cfg.Name, got)
+		if got := m.Value(t); got != "2" {
+			t.Errorf("%s has %q", m.Config.Name, got)
 		}
 	}
 }
@@ -124,7 +121,7 @@ func TestRemainingMemberReportsMismatch(t *testing.T) {
 	}
 	s.restore(0)
 	first := s.start(0)
-	h := first.handshaker
+	h := first.Handshaker
 	for _, peer := range first.Local.Members() {
 		if peer.ID == first.Local.ID() {
 			continue
@@ -151,22 +148,22 @@ func TestLateKeysAreNotLost(t *testing.T) {
 	second, third := s.start(1), s.start(2)
 	<-second.Ready()
 	<-third.Ready()
-	second.mustPut(t, "k", "new")
+	second.MustPut(t, "k", "new")
 	for range 2 {
 		late := s.start(0)
-		late.mustStop(t, "Keep data, which holds them")
-		if got := late.store.Revision(); got != 3 {
+		mustStop(t, late, "Keep data, which holds them")
+		if got := late.Store.Revision(); got != 3 {
 			t.Errorf("its keys are at revision %d", got)
 		}
 		_ = late.Close()
-		for _, m := range []**liveMember{&second, &third} {
+		for _, m := range []**membertest.Member{&second, &third} {
 			if err := (*m).Close(); err != nil {
 				t.Fatal(err)
 			}
 		}
 		second, third = s.start(1), s.start(2)
 		<-second.Ready()
-		if got := second.value(t); got != "new" {
+		if got := second.Value(t); got != "new" {
 			t.Errorf("the cluster has %q", got)
 		}
 	}
@@ -174,8 +171,8 @@ func TestLateKeysAreNotLost(t *testing.T) {
 
 // TestStartWithAFullDisk checks that a start succeeds even if the running flag cannot be saved.
 func TestStartWithAFullDisk(t *testing.T) {
-	l := &live{t: t}
-	old := l.three(func() vfs.FS { return vfs.NewMem() })[0]
+	l := membertest.NewCluster(t)
+	old := l.StartThree(func() vfs.FS { return vfs.NewMem() })[0]
 	if err := old.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -185,19 +182,19 @@ func TestStartWithAFullDisk(t *testing.T) {
 		}
 		return nil
 	})
-	for _, fs := range []vfs.FS{errorfs.Wrap(old.cfg.FS, full), old.cfg.FS} {
-		m, err := l.restart(old, func(cfg *Config) { cfg.FS = fs })
+	for _, fs := range []vfs.FS{errorfs.Wrap(old.Config.FS, full), old.Config.FS} {
+		m, err := l.Restart(old, func(cfg *member.Config) { cfg.FS = fs })
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !strings.HasSuffix(m.handshaker.EncodeInitialState(), " true") {
+		if !strings.HasSuffix(m.Handshaker.EncodeInitialState(), " true") {
 			t.Error("the cluster is not marked as running")
 		}
 		if err := m.Close(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	id, err := datadir.ReadIdentity(old.cfg.FS, old.cfg.DataDir)
+	id, err := datadir.ReadIdentity(old.Config.FS, old.Config.DataDir)
 	if err != nil || !strings.HasSuffix(id.InitialState, " true") {
 		t.Errorf("the flag was not saved with free disk space: %q, %v", id.InitialState, err)
 	}

@@ -1,231 +1,25 @@
-package member
+package member_test
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/member/request"
-	"github.com/kvorum/kvorum/internal/raft/engine"
-	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/replica"
-	"github.com/kvorum/kvorum/replica/core"
-	"github.com/kvorum/kvorum/replica/group"
 )
-
-const (
-	testMember  = group.MemberID(0xa)
-	testCluster = uint64(0xc)
-	testTerm    = group.Term(3)
-)
-
-// fakeMember commits each proposal immediately to a real store. If refuse is set, proposals and
-// reads fail with it. If silent is set, they never complete.
-type fakeMember struct {
-	store       *store.Store
-	leases      *leaseObserver
-	leader      group.MemberID
-	role        core.Role
-	refuse      error
-	silent      bool
-	first       func() // called once, between a proposal and its apply
-	done        chan struct{}
-	proposed    int
-	reads       int
-	transferred []group.MemberID
-	progress    []core.Progress
-}
-
-func (m *fakeMember) Submit(command []byte, _ *replica.Proposal) (engine.Proposal, error) {
-	m.proposed++
-	p, end := replica.NewProposal()
-	if m.refuse != nil || m.silent {
-		return p, m.refuse
-	}
-	if first := m.first; first != nil {
-		m.first = nil
-		first()
-	}
-	pos := m.store.Position()
-	pos.Index++
-	entries := []group.Entry{
-		{Index: pos.Index, Term: testTerm, Commands: [][]byte{command}, Local: true},
-	}
-	pos.Term = testTerm
-	if err := m.store.Apply(entries, pos); err != nil {
-		return p, err
-	}
-	end(entries[0].Results[0], nil)
-	return p, nil
-}
-
-func (*fakeMember) Committed(group.Index, uint64) ([]*raftpb.Entry, error) { return nil, nil }
-func (*fakeMember) KeepLog(group.Index)                                    {}
-
-func (m *fakeMember) Read(context.Context) (group.Index, error) {
-	m.reads++
-	return m.store.Position().Index, m.refuse
-}
-
-func (m *fakeMember) BeginReadIndex() (*replica.Reading, error) { return m.BeginRead() }
-
-func (m *fakeMember) BeginRead() (*replica.Reading, error) {
-	m.reads++
-	r, end := replica.NewReading()
-	if !m.silent {
-		end(m.store.Position().Index, m.refuse)
-	}
-	return r, nil
-}
-
-func (m *fakeMember) Status() replica.Status {
-	pos := m.store.Position()
-	return replica.Status{Status: m.Leadership(), Applied: pos.Index, Config: pos.Config}
-}
-
-func (m *fakeMember) Leadership() core.Status {
-	return core.Status{
-		ID: testMember, Role: m.role, Term: testTerm, Leader: m.leader,
-		Committed: m.store.Position().Index,
-	}
-}
-
-func (m *fakeMember) LeaderChanged() (group.MemberID, <-chan struct{}) { return m.leader, nil }
-
-func (m *fakeMember) TransferLeadership(_ context.Context, to group.MemberID) error {
-	m.transferred = append(m.transferred, to)
-	return nil
-}
-
-func (m *fakeMember) LogStatus() replica.LogStatus {
-	return replica.LogStatus{
-		Last: m.store.Position().Index, LastTerm: testTerm, Durable: m.store.DurableIndex(),
-	}
-}
-
-func (m *fakeMember) Flush(context.Context) error { return m.store.Flush() }
-
-// Reconfigure applies the change immediately, without joint consensus.
-func (m *fakeMember) Reconfigure(_ context.Context, r replica.Reconfiguration) (any, error) {
-	if m.refuse != nil {
-		return nil, m.refuse
-	}
-	pos := m.store.Position()
-	if r.If != 0 && r.If != pos.ConfigIndex {
-		return nil, replica.ErrConfigChanged
-	}
-	next := group.Configuration{}
-	gone := slices.Concat(r.Add, r.Learn, r.Remove)
-	for _, id := range pos.Config.Voters {
-		if !slices.Contains(gone, id) {
-			next.Voters = append(next.Voters, id)
-		}
-	}
-	for _, id := range pos.Config.Learners {
-		if !slices.Contains(gone, id) {
-			next.Learners = append(next.Learners, id)
-		}
-	}
-	next.Voters, next.Learners = append(next.Voters, r.Add...), append(next.Learners, r.Learn...)
-	change := &group.ConfigChange{Before: pos.Config, Config: next, Change: r}
-	if err := m.store.CheckConfig(change); err != nil {
-		return nil, err
-	}
-	pos.Index++
-	pos.Term, pos.Config, pos.ConfigIndex = testTerm, next, pos.Index
-	entries := []group.Entry{{Index: pos.Index, Term: testTerm, Config: change, Local: true}}
-	if err := m.store.Apply(entries, pos); err != nil {
-		return nil, err
-	}
-	return entries[0].Results[0], nil
-}
-
-func (m *fakeMember) Progress(context.Context) ([]core.Progress, error) { return m.progress, nil }
-
-func (m *fakeMember) HandleRemoved(group.MemberID) {}
-
-func (*fakeMember) Etcd() engine.Etcd                 { return nil }
-func (*fakeMember) AwaitCutover(context.Context) bool { return true }
-
-func (m *fakeMember) Ready() <-chan struct{} { return nil }
-
-func (m *fakeMember) Replayed() <-chan struct{} { return nil }
-
-func (m *fakeMember) VisitUnconfirmed(func(*raftpb.Entry)) error { return nil }
-func (m *fakeMember) Done() <-chan struct{}                      { return m.done }
-func (m *fakeMember) Err() error                                 { return nil }
-func (m *fakeMember) Close() error                               { return nil }
-
-// newTestServer returns a Server with a fakeMember and two members in its table.
-func newTestServer(t *testing.T) (*Server, *fakeMember) {
-	t.Helper()
-	observer := new(leaseObserver)
-	opts := store.Options{FS: vfs.NewMem(), Dir: "state", Leases: observer}
-	pos := group.Position{
-		Index: 1, Term: 1, Config: group.Configuration{Voters: []group.MemberID{testMember, 0xb}},
-	}
-	err := store.Create(opts, pos, []store.Member{
-		{
-			ID: testMember, Name: "a", PeerURLs: []string{"http://h:1"},
-			ClientURLs: []string{"http://h:11"},
-		},
-		{ID: 0xb, Name: "b", PeerURLs: []string{"http://h:2"}},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	st, err := store.Open(opts)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = st.Close() })
-	m := &fakeMember{store: st, leader: testMember, role: replica.Leader, done: make(chan struct{})}
-	m.leases = observer
-	s := newServer(Config{})
-	s.reconfigure(t, m, testMember)
-	return s, m
-}
-
-// leaseObserver lets a store outlive the lessor that it notifies.
-type leaseObserver struct{ lease.Observer }
-
-// reconfigure assembles a test server from its current configuration, as the member with an ID.
-func (s *Server) reconfigure(t *testing.T, m *fakeMember, id group.MemberID) {
-	t.Helper()
-	s.Admission = s.newAdmission()
-	if err := s.openAuthorizer(); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.assemble(datadir.Identity{Cluster: testCluster, Member: id}); err != nil {
-		t.Fatal(err)
-	}
-	s.attachStore(m.store)
-	s.Local.Engine, s.Local.Transport, m.leases.Observer = m, connections{}, s.Leases.Lessor
-	s.tasks.Start(s.Monitor.Start)
-}
-
-func (s *Server) mustPut(t *testing.T, key, value string) *pb.PutResponse {
-	t.Helper()
-	resp, err := s.Keys.Put(t.Context(), &pb.PutRequest{Key: []byte(key), Value: []byte(value)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return resp
-}
 
 func opRange(r *pb.RangeRequest) *pb.RequestOp {
 	return &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: r}}
@@ -248,9 +42,9 @@ func header(h *pb.ResponseHeader) string {
 }
 
 func TestResponsesHaveFullHeaders(t *testing.T) {
-	s, _ := newTestServer(t)
+	s, _ := membertest.OpenFake(t)
 	ctx := t.Context()
-	s.mustPut(t, "k", "1")
+	s.MustPut(t, "k", "1")
 	for _, c := range []struct {
 		name     string
 		revision int
@@ -298,8 +92,8 @@ func TestResponsesHaveFullHeaders(t *testing.T) {
 }
 
 func TestRangeStreamEndsWithAFullHeader(t *testing.T) {
-	s, m := newTestServer(t)
-	s.mustPut(t, "k", "v")
+	s, m := membertest.OpenFake(t)
+	s.MustPut(t, "k", "v")
 	var last *pb.RangeResponse
 	keys := 0
 	err := s.Keys.RangeStream(t.Context(), &pb.RangeRequest{Key: []byte("k")},
@@ -312,8 +106,8 @@ func TestRangeStreamEndsWithAFullHeader(t *testing.T) {
 		header(last.GetHeader()) != "cluster c member a term 3 revision 2" {
 		t.Errorf("%d keys, header %s, %v", keys, header(last.GetHeader()), err)
 	}
-	if m.reads != 1 {
-		t.Errorf("%d barriers, want 1", m.reads)
+	if m.Reads != 1 {
+		t.Errorf("%d barriers, want 1", m.Reads)
 	}
 	if err := s.Keys.RangeStream(t.Context(), &pb.RangeRequest{}, nil); !errors.Is(err,
 		store.ErrEmptyKey) {
@@ -329,28 +123,34 @@ func TestWhatIsProposedAndWhatIsRead(t *testing.T) {
 	for _, c := range []struct {
 		name            string
 		proposed, reads int
-		call            func(*Server) error
+		call            func(*membertest.Member) error
 	}{
 		{
 			"put", 1, 0,
-			func(s *Server) error {
+			func(s *membertest.Member) error {
 				_, err := s.Keys.Put(t.Context(), &pb.PutRequest{Key: []byte("k")})
 				return err
 			},
 		},
 		{
 			"range", 0, 1,
-			func(s *Server) error { _, err := s.Keys.Range(t.Context(), linearizable); return err },
+			func(s *membertest.Member) error {
+				_, err := s.Keys.Range(t.Context(), linearizable)
+				return err
+			},
 		},
 		{
 			"serializable range", 0, 0,
-			func(s *Server) error { _, err := s.Keys.Range(t.Context(), serializable); return err },
+			func(s *membertest.Member) error {
+				_, err := s.Keys.Range(t.Context(), serializable)
+				return err
+			},
 		},
-		{"txn that writes", 1, 0, func(s *Server) error {
+		{"txn that writes", 1, 0, func(s *membertest.Member) error {
 			_, err := s.Keys.Txn(t.Context(), &pb.TxnRequest{Failure: []*pb.RequestOp{opPut("k")}})
 			return err
 		}},
-		{"txn that writes inside", 1, 0, func(s *Server) error {
+		{"txn that writes inside", 1, 0, func(s *membertest.Member) error {
 			_, err := s.Keys.Txn(t.Context(), &pb.TxnRequest{
 				Success: []*pb.RequestOp{
 					opTxn(&pb.TxnRequest{Success: []*pb.RequestOp{opPut("k")}}),
@@ -358,53 +158,54 @@ func TestWhatIsProposedAndWhatIsRead(t *testing.T) {
 			})
 			return err
 		}},
-		{"txn that reads", 0, 1, func(s *Server) error {
+		{"txn that reads", 0, 1, func(s *membertest.Member) error {
 			_, err := s.Keys.Txn(t.Context(), &pb.TxnRequest{
 				Success: []*pb.RequestOp{opRange(serializable), opRange(linearizable)},
 			})
 			return err
 		}},
-		{"serializable txn", 0, 0, func(s *Server) error {
+		{"serializable txn", 0, 0, func(s *membertest.Member) error {
 			_, err := s.Keys.Txn(t.Context(), &pb.TxnRequest{
 				Success: []*pb.RequestOp{opRange(serializable)},
 			})
 			return err
 		}},
-		{"serializable txn with a compare", 0, 1, func(s *Server) error {
+		{"serializable txn with a compare", 0, 1, func(s *membertest.Member) error {
 			_, err := s.Keys.Txn(t.Context(), &pb.TxnRequest{
 				Compare: []*pb.Compare{compare}, Success: []*pb.RequestOp{opRange(serializable)},
 			})
 			return err
 		}},
-		{"members", 0, 1, func(s *Server) error {
+		{"members", 0, 1, func(s *membertest.Member) error {
 			_, err := s.Cluster.MemberList(t.Context(), &pb.MemberListRequest{Linearizable: true})
 			return err
 		}},
 		{
 			"serializable members", 0, 0,
-			func(s *Server) error {
+			func(s *membertest.Member) error {
 				_, err := s.Cluster.MemberList(t.Context(), &pb.MemberListRequest{})
 				return err
 			},
 		},
-		{"status", 0, 0, func(s *Server) error {
+		{"status", 0, 0, func(s *membertest.Member) error {
 			_, err := s.Monitor.Status(t.Context(),
 				nil)
 			return err
 		}},
-		{"healthy", 0, 1, func(s *Server) error { return s.Local.Healthy(t.Context(), false) }},
-		{"serializable health", 0, 0, func(s *Server) error {
+		{"healthy", 0, 1,
+			func(s *membertest.Member) error { return s.Local.Healthy(t.Context(), false) }},
+		{"serializable health", 0, 0, func(s *membertest.Member) error {
 			return s.Local.Healthy(t.Context(),
 				true)
 		}},
 	} {
-		s, m := newTestServer(t)
+		s, m := membertest.OpenFake(t)
 		if err := c.call(s); err != nil {
 			t.Errorf("%s: %v", c.name, err)
 		}
-		if m.proposed != c.proposed || m.reads != c.reads {
-			t.Errorf("%s: %d proposals and %d barriers, want %d and %d", c.name, m.proposed,
-				m.reads, c.proposed, c.reads)
+		if m.Proposed != c.proposed || m.Reads != c.reads {
+			t.Errorf("%s: %d proposals and %d barriers, want %d and %d", c.name, m.Proposed,
+				m.Reads, c.proposed, c.reads)
 		}
 	}
 }
@@ -416,66 +217,66 @@ func TestStaleReadsCatchUpToTheirRevision(t *testing.T) {
 	at := func(revision int64) *pb.RangeRequest {
 		return &pb.RangeRequest{Key: []byte("k"), Serializable: true, Revision: revision}
 	}
-	for name, read := range map[string]func(*Server, int64) error{
-		"range": func(s *Server, revision int64) error {
+	for name, read := range map[string]func(*membertest.Member, int64) error{
+		"range": func(s *membertest.Member, revision int64) error {
 			_, err := s.Keys.Range(ctx, at(revision))
 			return err
 		},
-		"txn": func(s *Server, revision int64) error {
+		"txn": func(s *membertest.Member, revision int64) error {
 			ops := []*pb.RequestOp{opRange(at(revision)), opRange(at(0))}
 			_, err := s.Keys.Txn(ctx, &pb.TxnRequest{Success: ops})
 			return err
 		},
-		"stream": func(s *Server, revision int64) error {
+		"stream": func(s *membertest.Member, revision int64) error {
 			discard := func(*pb.RangeStreamResponse) error { return nil }
 			return s.Keys.RangeStream(ctx, at(revision), discard)
 		},
-		"children": func(s *Server, revision int64) error {
+		"children": func(s *membertest.Member, revision int64) error {
 			list := mvcc.ListRequest{Delimiter: "/", Limit: 1, Revision: revision}
 			_, err := s.Keys.Children(ctx, list, true)
 			return err
 		},
-		"diff": func(s *Server, revision int64) error {
+		"diff": func(s *membertest.Member, revision int64) error {
 			_, err := s.Keys.Since(ctx, mvcc.DiffRequest{Limit: 1, Revision: revision}, true)
 			return err
 		},
-		"hash": func(s *Server, revision int64) error {
+		"hash": func(s *membertest.Member, revision int64) error {
 			_, err := s.Maintenance.HashKV(ctx, &pb.HashKVRequest{Revision: revision})
 			return err
 		},
 	} {
-		s, m := newTestServer(t)
-		if err := read(s, 1); err != nil || m.reads != 0 {
-			t.Errorf("%s at an applied revision: %v after %d barriers", name, err, m.reads)
+		s, m := membertest.OpenFake(t)
+		if err := read(s, 1); err != nil || m.Reads != 0 {
+			t.Errorf("%s at an applied revision: %v after %d barriers", name, err, m.Reads)
 		}
-		if err := read(s, 2); !errors.Is(err, store.ErrFutureRev) || m.reads != 1 {
-			t.Errorf("%s at a future revision: %v after %d barriers", name, err, m.reads)
+		if err := read(s, 2); !errors.Is(err, store.ErrFutureRev) || m.Reads != 1 {
+			t.Errorf("%s at a future revision: %v after %d barriers", name, err, m.Reads)
 		}
 	}
 }
 
 func TestInvalidRequestsAreNotProposed(t *testing.T) {
-	many := make([]*pb.RequestOp, DefaultMaxTxnOps)
+	many := make([]*pb.RequestOp, member.DefaultMaxTxnOps)
 	for i := range many {
 		many[i] = opPut(fmt.Sprint(i))
 	}
 	value := func(n int) *pb.PutRequest {
 		return &pb.PutRequest{Key: []byte("k"), Value: make([]byte, n)}
 	}
-	put := func(r *pb.PutRequest) func(*Server) error {
-		return func(s *Server) error { _, err := s.Keys.Put(t.Context(), r); return err }
+	put := func(r *pb.PutRequest) func(*membertest.Member) error {
+		return func(s *membertest.Member) error { _, err := s.Keys.Put(t.Context(), r); return err }
 	}
-	txn := func(r *pb.TxnRequest) func(*Server) error {
-		return func(s *Server) error { _, err := s.Keys.Txn(t.Context(), r); return err }
+	txn := func(r *pb.TxnRequest) func(*membertest.Member) error {
+		return func(s *membertest.Member) error { _, err := s.Keys.Txn(t.Context(), r); return err }
 	}
 	for _, c := range []struct {
 		name string
 		want error
-		call func(*Server) error
+		call func(*membertest.Member) error
 	}{
 		{"no key", store.ErrEmptyKey, put(&pb.PutRequest{})},
-		{"value as large as allowed", nil, put(value(DefaultMaxRequestBytes - 100))},
-		{"value too large", request.ErrRequestTooLarge, put(value(DefaultMaxRequestBytes))},
+		{"value as large as allowed", nil, put(value(member.DefaultMaxRequestBytes - 100))},
+		{"value too large", request.ErrRequestTooLarge, put(value(member.DefaultMaxRequestBytes))},
 		{"as many operations as allowed", nil, txn(&pb.TxnRequest{Success: many})},
 		{
 			"one operation too many", request.ErrTooManyOps,
@@ -501,7 +302,7 @@ func TestInvalidRequestsAreNotProposed(t *testing.T) {
 			"a key twice", store.ErrDuplicateKey,
 			txn(&pb.TxnRequest{Success: []*pb.RequestOp{opPut("k"), opPut("k")}}),
 		},
-		{"sort", store.ErrInvalidSortOption, func(s *Server) error {
+		{"sort", store.ErrInvalidSortOption, func(s *membertest.Member) error {
 			_, err := s.Keys.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), SortTarget: 9})
 			return err
 		}},
@@ -509,19 +310,19 @@ func TestInvalidRequestsAreNotProposed(t *testing.T) {
 			Success: []*pb.RequestOp{opRange(&pb.RangeRequest{Key: []byte("k"), SortOrder: 9})},
 		})},
 	} {
-		s, m := newTestServer(t)
+		s, m := membertest.OpenFake(t)
 		err := c.call(s)
 		if !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", c.name, err, c.want)
 		}
-		if c.want != nil && m.proposed+m.reads != 0 {
+		if c.want != nil && m.Proposed+m.Reads != 0 {
 			t.Errorf("%s: a rejected request was proposed or read", c.name)
 		}
 	}
 }
 
 func TestStoreErrorsReachTheCaller(t *testing.T) {
-	s, _ := newTestServer(t)
+	s, _ := membertest.OpenFake(t)
 	_, err := s.Keys.Put(t.Context(), &pb.PutRequest{Key: []byte("none"), IgnoreValue: true})
 	if !errors.Is(err, store.ErrKeyNotFound) {
 		t.Errorf("put: %v", err)
@@ -541,8 +342,8 @@ func TestErrorsOfTheReplicaReachTheCaller(t *testing.T) {
 	for _, refuse := range []error{
 		replica.ErrNoLeader, replica.ErrUnknown, replica.ErrOverloaded, replica.ErrStopped,
 	} {
-		s, m := newTestServer(t)
-		m.refuse = refuse
+		s, m := membertest.OpenFake(t)
+		m.Refuse = refuse
 		for name, call := range map[string]func() error{
 			"put": func() error {
 				_, err := s.Keys.Put(t.Context(), &pb.PutRequest{Key: []byte("k")})
@@ -570,8 +371,8 @@ func TestErrorsOfTheReplicaReachTheCaller(t *testing.T) {
 // deadlines beyond the request timeout are left to the replica.
 func TestDeadlines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, m := newTestServer(t)
-		m.silent = true
+		s, m := membertest.OpenFake(t)
+		m.Silent = true
 		for _, c := range []struct{ given, want time.Duration }{
 			{time.Second, 900 * time.Millisecond},
 			{100 * time.Millisecond, 90 * time.Millisecond},
@@ -603,7 +404,7 @@ func TestDeadlines(t *testing.T) {
 
 func TestTimeoutHasItsCause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, _ := newTestServer(t)
+		s, _ := membertest.OpenFake(t)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		inner, cancelInner := s.Local.Bounded(ctx)
@@ -616,18 +417,18 @@ func TestTimeoutHasItsCause(t *testing.T) {
 }
 
 func TestRequestTimeoutMatchesEtcd(t *testing.T) {
-	s, _ := newTestServer(t)
+	s, _ := membertest.OpenFake(t)
 	if got := s.Local.RequestTimeout(); got != 7*time.Second {
 		t.Errorf("%v, want 5s and twice the election timeout of 1s", got)
 	}
 }
 
 func TestStatus(t *testing.T) {
-	s, m := newTestServer(t)
+	s, m := membertest.OpenFake(t)
 	s.Monitor.Version = "1.2.3"
-	s.mustPut(t, "k", "v")
+	s.MustPut(t, "k", "v")
 	st, err := s.Monitor.Status(t.Context(), nil)
-	if err != nil || st.Leader != uint64(testMember) || st.RaftIndex != 2 ||
+	if err != nil || st.Leader != uint64(membertest.FakeID) || st.RaftIndex != 2 ||
 		st.RaftAppliedIndex != 2 || st.RaftTerm != 3 || len(st.Errors) != 0 ||
 		st.Version != local.APIVersion || st.DbSizeInUse == 0 || st.IsLearner {
 		t.Errorf("%v, %v", st, err)
@@ -635,7 +436,7 @@ func TestStatus(t *testing.T) {
 	if got := memberspb.VersionOf(st); got != "1.2.3" {
 		t.Errorf("Kvorum version is %q", got)
 	}
-	m.leader, m.role = 0, replica.Learner
+	m.Leader, m.Role = 0, replica.Learner
 	if st, _ = s.Monitor.Status(t.Context(), nil); strings.Join(st.Errors,
 		";") != "etcdserver: no leader" || !st.IsLearner || s.Local.HasLeader() {
 		t.Errorf("without a leader: %v", st)
@@ -643,7 +444,7 @@ func TestStatus(t *testing.T) {
 }
 
 func TestMembersAndLeader(t *testing.T) {
-	s, m := newTestServer(t)
+	s, m := membertest.OpenFake(t)
 	resp, err := s.Cluster.MemberList(t.Context(), &pb.MemberListRequest{})
 	if err != nil || len(resp.Members) != 2 || resp.Members[0].ID != 0xa ||
 		resp.Members[0].Name != "a" ||
@@ -654,28 +455,28 @@ func TestMembersAndLeader(t *testing.T) {
 	if leader, ok := s.Local.Leader(); !ok || leader.Name != "a" {
 		t.Errorf("leader %v, %v", leader, ok)
 	}
-	m.leader = 0
+	m.Leader = 0
 	if leader, ok := s.Local.Leader(); ok {
 		t.Errorf("leader %v without a leader", leader)
 	}
 }
 
 func TestHandOver(t *testing.T) {
-	s, m := newTestServer(t)
-	m.role = replica.Follower
-	if err := s.Cluster.HandOver(t.Context()); err != nil || len(m.transferred) != 0 {
-		t.Errorf("a follower transferred leadership to %v, %v", m.transferred, err)
+	s, m := membertest.OpenFake(t)
+	m.Role = replica.Follower
+	if err := s.Cluster.HandOver(t.Context()); err != nil || len(m.Transferred) != 0 {
+		t.Errorf("a follower transferred leadership to %v, %v", m.Transferred, err)
 	}
-	m.role = replica.Leader
-	if err := s.Cluster.HandOver(t.Context()); err != nil || len(m.transferred) != 1 ||
-		m.transferred[0] != 0 {
-		t.Errorf("the leader transferred leadership to %v, %v", m.transferred, err)
+	m.Role = replica.Leader
+	if err := s.Cluster.HandOver(t.Context()); err != nil || len(m.Transferred) != 1 ||
+		m.Transferred[0] != 0 {
+		t.Errorf("the leader transferred leadership to %v, %v", m.Transferred, err)
 	}
 }
 
 func TestStoppedMemberIsNotHealthy(t *testing.T) {
-	s, m := newTestServer(t)
-	close(m.done)
+	s, m := membertest.OpenFake(t)
+	close(m.Stopped)
 	if err := s.Local.Healthy(t.Context(), true); !errors.Is(err, replica.ErrStopped) {
 		t.Errorf("%v", err)
 	}

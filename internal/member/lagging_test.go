@@ -1,14 +1,12 @@
-package member
+package member_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"net"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -19,6 +17,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -78,28 +78,10 @@ func (c *gateConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// logBuffer is a concurrency-safe log that can be searched.
-type logBuffer struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (w *logBuffer) Write(b []byte) (int, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.text.Write(b)
-}
-
-func (w *logBuffer) count(what string) int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return strings.Count(w.text.String(), what)
-}
-
 // trio is three members, the last of which can be partitioned.
 type trio struct {
-	servers [3]*Server
-	logs    [3]*logBuffer
+	servers [3]*membertest.Member
+	logs    [3]*membertest.LogBuffer
 	gate    *gate // peer listener of the last member
 }
 
@@ -118,8 +100,8 @@ func startTrio(t *testing.T) *trio {
 	c := &trio{gate: &gate{Listener: listeners[2], conns: make(map[net.Conn]bool)}}
 	listeners[2] = c.gate
 	for i := range c.servers {
-		c.logs[i] = &logBuffer{}
-		s, err := Open(Config{
+		c.logs[i] = &membertest.LogBuffer{}
+		s, err := membertest.Open(member.Config{
 			Name: fmt.Sprint("m", i+1), DataDir: "data", FS: vfs.NewMem(), InitialCluster: initial,
 			PeerListeners: []net.Listener{listeners[i]},
 			Logger:        slog.New(slog.NewTextHandler(c.logs[i], nil)),
@@ -127,7 +109,7 @@ func startTrio(t *testing.T) *trio {
 				SegmentBytes: 64 << 10, LogKeepBytes: 64 << 10, LogFlushBytes: 128 << 10,
 			},
 			Store:  store.Options{MemTableBytes: 256 << 10},
-			Tuning: Tuning{TickInterval: 20 * time.Millisecond, SnapshotSendRate: 16 << 20},
+			Tuning: member.Tuning{TickInterval: 20 * time.Millisecond, SnapshotSendRate: 16 << 20},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -136,7 +118,7 @@ func startTrio(t *testing.T) *trio {
 		t.Cleanup(func() {
 			_ = s.Close()
 			if t.Failed() {
-				t.Logf("member %d logged\n%s", i+1, c.logs[i].text.String())
+				t.Logf("member %d logged\n%s", i+1, c.logs[i].String())
 			}
 		})
 	}
@@ -183,7 +165,7 @@ func (c *trio) lag(t *testing.T, from int) int {
 	}
 	// A member truncates its log at the first write after a flush, which runs in the background.
 	for _, s := range c.servers[:2] {
-		waitFor(t, "the Raft log is truncated", func() bool {
+		membertest.WaitFor(t, "the Raft log is truncated", func() bool {
 			_, err := s.Local.Engine.Committed(c.servers[2].Local.Engine.LogStatus().Last+1, 1)
 			if errors.Is(err, raft.ErrCompacted) {
 				return true
@@ -259,8 +241,8 @@ func TestWatchersAcrossASnapshot(t *testing.T) {
 	isCreated := func(r *watch.Response) bool { return r.Created }
 	next(t, live, isCreated)
 	puts := c.lag(t, 10)
-	want := c.servers[0].store.Revision()
-	if got := last.store.Revision(); got >= want {
+	want := c.servers[0].Store.Revision()
+	if got := last.Store.Revision(); got >= want {
 		t.Fatalf("the partitioned member is at revision %d", got)
 	}
 	c.gate.set(false, 500<<10) // the snapshot has 1.2 MB
@@ -275,11 +257,11 @@ func TestWatchersAcrossASnapshot(t *testing.T) {
 	if n := keysOf(t, next(t, past, isLast), from-5); n != puts+5 {
 		t.Errorf("a watcher from an earlier revision received %d events, want %d", n, puts+5)
 	}
-	if n := c.logs[2].count("received snapshot"); n != 1 {
+	if n := c.logs[2].Count("received snapshot"); n != 1 {
 		t.Errorf("%d snapshots were received, want 1", n)
 	}
-	broken := c.logs[0].count("resuming snapshot transfer") +
-		c.logs[1].count("resuming snapshot transfer")
+	broken := c.logs[0].Count("resuming snapshot transfer") +
+		c.logs[1].Count("resuming snapshot transfer")
 	if broken == 0 {
 		t.Error("no snapshot transfer was resumed")
 	}
@@ -318,7 +300,7 @@ func TestWatcherCompactedBySnapshot(t *testing.T) {
 	w.Create(watch.Spec{Key: []byte("k/"), End: []byte("k0")})
 	next(t, w, func(r *watch.Response) bool { return r.Created })
 	c.lag(t, 0)
-	compacted := c.servers[0].store.Revision() - 10
+	compacted := c.servers[0].Store.Revision() - 10
 	if _, err := c.servers[0].Keys.Compact(t.Context(),
 		&pb.CompactionRequest{Revision: compacted}); err != nil {
 		t.Fatal(err)

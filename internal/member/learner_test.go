@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"errors"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -17,7 +18,7 @@ import (
 // a voter. Only the member table and Kvorum's extension field show that it is still catching up.
 func TestAddedVoterIsNotReportedAsLearner(t *testing.T) {
 	for _, learner := range []bool{false, true} {
-		s, m := newTestServer(t)
+		s, m := membertest.OpenFake(t)
 		added, err := s.Cluster.MemberAdd(t.Context(), &pb.MemberAddRequest{
 			PeerURLs: []string{"http://h:3"}, IsLearner: learner,
 		})
@@ -40,11 +41,11 @@ func TestAddedVoterIsNotReportedAsLearner(t *testing.T) {
 		if row, _ := s.Local.LookUp(id); !row.IsLearner || row.AutoPromote == learner {
 			t.Errorf("added as a learner: %t; the table has %+v", learner, row)
 		}
-		m.progress = []core.Progress{
-			{Member: testMember, Match: 100, Active: true},
+		m.Followers = []core.Progress{
+			{Member: membertest.FakeID, Match: 100, Active: true},
 			{Member: id, Match: 100, Learner: true, Active: true},
 		}
-		s.Local.Peers = fakePeers{answer: func(string, any) error { return nil }}
+		s.Local.Peers = membertest.Peers{Respond: func(string, any) error { return nil }}
 		want := store.ErrMemberNotLearner
 		if learner {
 			want = nil
@@ -55,15 +56,16 @@ func TestAddedVoterIsNotReportedAsLearner(t *testing.T) {
 		}
 	}
 	for _, learner := range []bool{false, true} { // the new member itself
-		s, m := newTestServer(t)
-		added, err := s.Cluster.MemberAdd(t.Context(), &pb.MemberAddRequest{
+		leader, _ := membertest.OpenFake(t)
+		added, err := leader.Cluster.MemberAdd(t.Context(), &pb.MemberAddRequest{
 			PeerURLs: []string{"http://h:3"}, IsLearner: learner,
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.reconfigure(t, m, group.MemberID(added.Member.ID))
-		m.role = replica.Learner
+		s, m := membertest.OpenFakeAt(t, leader.Store.Position(), leader.Local.Members(),
+			membertest.WithID(group.MemberID(added.Member.ID)))
+		m.Role = replica.Learner
 		st, err := s.Monitor.Status(t.Context(), nil)
 		if err != nil || st.IsLearner != learner || s.Local.IsLearner() != learner {
 			t.Errorf("added as a learner: %t; status %v, %v", learner, st, err)

@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"context"
@@ -19,23 +19,25 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/leases"
 	"github.com/kvorum/kvorum/internal/member/lessor"
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/raft/engine"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// leaseMember is a fakeMember whose leadership can change. read, if set, handles reads.
+// leaseMember is a membertest.Engine whose leadership can change. read, if set, handles reads.
 type leaseMember struct {
-	*fakeMember
+	*membertest.Engine
 	mu       sync.Mutex
 	status   core.Status
 	changed  chan struct{}
 	read     func() error
-	proposed []*pb.InternalRaftRequest
+	Proposed []*pb.InternalRaftRequest
 	refusing error
 }
 
@@ -54,8 +56,8 @@ func (m *leaseMember) LeaderChanged() (group.MemberID, <-chan struct{}) {
 func (m *leaseMember) lead(leader group.MemberID, term group.Term) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.status = core.Status{ID: testMember, Leader: leader, Term: term}
-	if leader == testMember {
+	m.status = core.Status{ID: membertest.FakeID, Leader: leader, Term: term}
+	if leader == membertest.FakeID {
 		m.status.Role = replica.Leader
 	}
 	close(m.changed)
@@ -85,7 +87,7 @@ func (m *leaseMember) Read(ctx context.Context) (group.Index, error) {
 			return 0, err
 		}
 	}
-	return m.store.Position().Index, nil
+	return m.Store.Position().Index, nil
 }
 
 func (m *leaseMember) BeginRead() (*replica.Reading, error) {
@@ -103,29 +105,28 @@ func (m *leaseMember) Submit(command []byte, _ *replica.Proposal) (engine.Propos
 	if err := proto.Unmarshal(command, req); err != nil {
 		return replica.Proposal{}, err
 	}
-	m.proposed = append(m.proposed, req)
+	m.Proposed = append(m.Proposed, req)
 	if m.refusing != nil {
 		return replica.Proposal{}, m.refusing
 	}
-	return m.fakeMember.Submit(command, nil)
+	return m.Engine.Submit(command, nil)
 }
 
-// inLeases runs a test in a synctest bubble, with a member that is the leader of testTerm and runs
-// lease expiry.
-func inLeases(t *testing.T, test func(t *testing.T, s *Server, m *leaseMember)) {
+// inLeases runs a test in a synctest bubble, with a leader that runs lease expiry.
+func inLeases(t *testing.T, test func(t *testing.T, s *membertest.Member, m *leaseMember)) {
 	synctest.Test(t, func(t *testing.T) {
-		s, fake := newTestServer(t)
-		m := &leaseMember{fakeMember: fake, changed: make(chan struct{})}
-		m.lead(testMember, testTerm)
+		s, fake := membertest.OpenFake(t)
+		m := &leaseMember{Engine: fake, changed: make(chan struct{})}
+		m.lead(membertest.FakeID, membertest.FakeTerm)
 		s.Local.Engine = m
-		s.Leases.Start(s.tasks)
+		s.Leases.Start(s.Supervisor())
 		synctest.Wait()
 		test(t, s, m)
-		_ = s.tasks.Stop(m.Close)
+		_ = s.Supervisor().Stop(m.Close)
 	})
 }
 
-func (s *Server) mustGrant(t *testing.T, id, ttl int64) {
+func mustGrant(t *testing.T, s *membertest.Member, id, ttl int64) {
 	t.Helper()
 	if _, err := s.Leases.LeaseGrant(t.Context(),
 		&pb.LeaseGrantRequest{ID: id, TTL: ttl}); err != nil {
@@ -133,7 +134,7 @@ func (s *Server) mustGrant(t *testing.T, id, ttl int64) {
 	}
 }
 
-func (s *Server) keepAlive(t *testing.T, id int64) (ttl int64, err error) {
+func keepAlive(t *testing.T, s *membertest.Member, id int64) (ttl int64, err error) {
 	t.Helper()
 	resp, err := s.Leases.LeaseKeepAlive(t.Context(), &pb.LeaseKeepAliveRequest{ID: id})
 	if err == nil && resp.ID != id {
@@ -142,33 +143,33 @@ func (s *Server) keepAlive(t *testing.T, id int64) (ttl int64, err error) {
 	return resp.GetTTL(), err
 }
 
-func (s *Server) has(id int64) bool {
-	_, ok := s.store.LookUpLease(lease.ID(id))
+func hasLease(s *membertest.Member, id int64) bool {
+	_, ok := s.Store.LookUpLease(lease.ID(id))
 	return ok
 }
 
 func TestLeaseExpiresOnTimeWithItsKeys(t *testing.T) {
-	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
-		s.mustGrant(t, 1, 10)
+	inLeases(t, func(t *testing.T, s *membertest.Member, m *leaseMember) {
+		mustGrant(t, s, 1, 10)
 		if _, err := s.Keys.Put(t.Context(),
 			&pb.PutRequest{Key: []byte("k"), Lease: 1}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(9 * time.Second)
-		if ttl, err := s.keepAlive(t, 1); ttl != 10 || err != nil {
+		if ttl, err := keepAlive(t, s, 1); ttl != 10 || err != nil {
 			t.Fatalf("keep-alive: %d, %v", ttl, err)
 		}
 		time.Sleep(10*time.Second - 1)
 		synctest.Wait()
-		if !s.has(1) || s.store.Keys() != 1 {
+		if !hasLease(s, 1) || s.Store.Keys() != 1 {
 			t.Fatal("the lease expired less than a TTL after the last keep-alive")
 		}
 		time.Sleep(time.Nanosecond)
 		synctest.Wait()
-		if s.has(1) || s.store.Keys() != 0 {
+		if hasLease(s, 1) || s.Store.Keys() != 0 {
 			t.Error("the lease or its key still exists")
 		}
-		if ttl, err := s.keepAlive(t, 1); ttl != 0 || err != nil {
+		if ttl, err := keepAlive(t, s, 1); ttl != 0 || err != nil {
 			t.Errorf("keep-alive of an expired lease: %d, %v, want 0", ttl, err)
 		}
 	})
@@ -177,13 +178,14 @@ func TestLeaseExpiresOnTimeWithItsKeys(t *testing.T) {
 // TestExpiryCarriesTheTerm checks that expiry proposals include the term, so that a deposed
 // leader's are rejected.
 func TestExpiryCarriesTheTerm(t *testing.T) {
-	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
-		s.mustGrant(t, 1, 10)
+	inLeases(t, func(t *testing.T, s *membertest.Member, m *leaseMember) {
+		mustGrant(t, s, 1, 10)
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
-		last := m.proposed[len(m.proposed)-1]
+		last := m.Proposed[len(m.Proposed)-1]
 		want := &pb.InternalRaftRequest{}
-		command.SetExtension(want, command.Extension{Term: testTerm, Expired: []lease.ID{1}})
+		command.SetExtension(want,
+			command.Extension{Term: membertest.FakeTerm, Expired: []lease.ID{1}})
 		if !proto.Equal(last, want) {
 			t.Errorf("proposed %v, want %v", last, want)
 		}
@@ -193,21 +195,21 @@ func TestExpiryCarriesTheTerm(t *testing.T) {
 // TestKeepAliveIsConfirmedByAQuorum checks that a renewal is acknowledged only if a quorum then
 // confirms this member's leadership.
 func TestKeepAliveIsConfirmedByAQuorum(t *testing.T) {
-	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
-		s.mustGrant(t, 1, 10)
+	inLeases(t, func(t *testing.T, s *membertest.Member, m *leaseMember) {
+		mustGrant(t, s, 1, 10)
 		m.answerReads(func() error { return replica.ErrTimedOut })
-		if ttl, err := s.keepAlive(t, 1); !errors.Is(err, replica.ErrTimedOut) {
+		if ttl, err := keepAlive(t, s, 1); !errors.Is(err, replica.ErrTimedOut) {
 			t.Errorf("got %d, %v without a quorum", ttl, err)
 		}
 		m.answerReads(func() error {
 			m.answerReads(nil)
-			m.lead(0xb, testTerm+1) // the quorum has a new leader
+			m.lead(0xb, membertest.FakeTerm+1) // the quorum has a new leader
 			return nil
 		})
 		s.Local.Peers = peersFunc(func(group.MemberID) (grpc.ClientConnInterface, error) {
 			return nil, errors.New("unreachable")
 		})
-		if ttl, err := s.keepAlive(t, 1); !errors.Is(err, local.ErrTimeout) {
+		if ttl, err := keepAlive(t, s, 1); !errors.Is(err, local.ErrTimeout) {
 			t.Errorf("got %d, %v although the leader changed before the confirmation", ttl,
 				err)
 		}
@@ -217,8 +219,8 @@ func TestKeepAliveIsConfirmedByAQuorum(t *testing.T) {
 // TestSlowQuorumRenewsNothing checks that a keep-alive waits for the revocation if the lease
 // expires before the quorum responds.
 func TestSlowQuorumRenewsNothing(t *testing.T) {
-	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
-		s.mustGrant(t, 1, 3)
+	inLeases(t, func(t *testing.T, s *membertest.Member, m *leaseMember) {
+		mustGrant(t, s, 1, 3)
 		m.answerReads(func() error {
 			m.answerReads(nil)
 			m.refuseAll(replica.ErrUnknown) // the revocation's outcome is unknown
@@ -226,7 +228,7 @@ func TestSlowQuorumRenewsNothing(t *testing.T) {
 			return nil
 		})
 		time.AfterFunc(6*time.Second, func() { m.refuseAll(nil) })
-		if ttl, err := s.keepAlive(t, 1); ttl != 0 || err != nil || s.has(1) {
+		if ttl, err := keepAlive(t, s, 1); ttl != 0 || err != nil || hasLease(s, 1) {
 			t.Errorf("keep-alive: %d, %v, although the revocation was in flight", ttl, err)
 		}
 	})
@@ -235,22 +237,22 @@ func TestSlowQuorumRenewsNothing(t *testing.T) {
 // TestBadLeasesAreNotProposed checks that IDs and TTLs are validated, generated or raised before
 // the proposal.
 func TestBadLeasesAreNotProposed(t *testing.T) {
-	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
+	inLeases(t, func(t *testing.T, s *membertest.Member, m *leaseMember) {
 		_, err := s.Leases.LeaseGrant(t.Context(),
 			&pb.LeaseGrantRequest{ID: 1, TTL: lease.MaxTTL + 1})
-		if !errors.Is(err, store.ErrLeaseTTLTooLarge) || len(m.proposed) != 0 {
-			t.Errorf("too large a TTL: %v after %d proposals", err, len(m.proposed))
+		if !errors.Is(err, store.ErrLeaseTTLTooLarge) || len(m.Proposed) != 0 {
+			t.Errorf("too large a TTL: %v after %d proposals", err, len(m.Proposed))
 		}
 		if _, err := s.Leases.LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{}); !errors.Is(err,
-			store.ErrLeaseNotFound) || len(m.proposed) != 0 {
-			t.Errorf("no id: %v after %d proposals", err, len(m.proposed))
+			store.ErrLeaseNotFound) || len(m.Proposed) != 0 {
+			t.Errorf("no id: %v after %d proposals", err, len(m.Proposed))
 		}
 		resp, err := s.Leases.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: -5})
 		// one and a half election timeouts of a second, rounded up
 		if err != nil || resp.ID <= 0 || resp.TTL != 2 {
 			t.Errorf("granted %v, %v, want a positive id and 2 seconds", resp, err)
 		}
-		if got := m.proposed[0].LeaseGrant; got.ID != resp.ID || got.TTL != 2 {
+		if got := m.Proposed[0].LeaseGrant; got.ID != resp.ID || got.TTL != 2 {
 			t.Errorf("proposed %v, want the values in the response", got)
 		}
 	})
@@ -259,29 +261,29 @@ func TestBadLeasesAreNotProposed(t *testing.T) {
 // TestCheckpointsGoThroughTheLog checks that checkpoints are replicated, and that a keep-alive
 // clears them before it is acknowledged.
 func TestCheckpointsGoThroughTheLog(t *testing.T) {
-	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
-		s.mustGrant(t, 1, 3600)
+	inLeases(t, func(t *testing.T, s *membertest.Member, m *leaseMember) {
+		mustGrant(t, s, 1, 3600)
 		time.Sleep(lease.CheckpointInterval)
 		synctest.Wait()
-		if l, _ := s.store.LookUpLease(1); l.Remaining != 3300 {
+		if l, _ := s.Store.LookUpLease(1); l.Remaining != 3300 {
 			t.Fatalf("after 5 minutes: %+v", l)
 		}
 		// A new leader, even the same member, resumes from the checkpoint.
-		m.lead(0xb, testTerm+1)
+		m.lead(0xb, membertest.FakeTerm+1)
 		synctest.Wait()
-		m.lead(testMember, testTerm+2)
+		m.lead(membertest.FakeID, membertest.FakeTerm+2)
 		synctest.Wait()
 		if left, _, err := s.Leases.Lessor.Remaining(1); left != 3301*time.Second || err != nil {
 			t.Errorf("a new leader grants %v, %v, want the remaining TTL plus an election timeout",
 				left,
 				err)
 		}
-		m.lead(testMember, testTerm)
+		m.lead(membertest.FakeID, membertest.FakeTerm)
 		synctest.Wait()
-		if ttl, err := s.keepAlive(t, 1); ttl != 3600 || err != nil {
+		if ttl, err := keepAlive(t, s, 1); ttl != 3600 || err != nil {
 			t.Fatalf("keep-alive: %d, %v", ttl, err)
 		}
-		if l, _ := s.store.LookUpLease(1); l.Remaining != 0 {
+		if l, _ := s.Store.LookUpLease(1); l.Remaining != 0 {
 			t.Errorf("after the keep-alive: %+v: a new leader would expire it early", l)
 		}
 	})
@@ -290,12 +292,12 @@ func TestCheckpointsGoThroughTheLog(t *testing.T) {
 // TestExpiryStartsAfterFirstEntryOfTerm checks that a new leader tracks leases only once it has
 // applied the proposals of earlier leaders.
 func TestExpiryStartsAfterFirstEntryOfTerm(t *testing.T) {
-	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
-		s.mustGrant(t, 1, 10)
-		m.lead(0xb, testTerm+1)
+	inLeases(t, func(t *testing.T, s *membertest.Member, m *leaseMember) {
+		mustGrant(t, s, 1, 10)
+		m.lead(0xb, membertest.FakeTerm+1)
 		synctest.Wait()
 		m.answerReads(func() error { return replica.ErrTimedOut })
-		m.lead(testMember, testTerm+2)
+		m.lead(membertest.FakeID, membertest.FakeTerm+2)
 		synctest.Wait()
 		if left, _, err := s.Leases.Lessor.Remaining(1); !errors.Is(err, lease.ErrNotLeader) {
 			t.Errorf("expiry is already running: %v left, %v", left, err)
@@ -312,27 +314,27 @@ func TestExpiryStartsAfterFirstEntryOfTerm(t *testing.T) {
 // TestExpiryIsRetriedUntilDecided checks that a lease cannot be renewed while the outcome of its
 // revocation is unknown.
 func TestExpiryIsRetriedUntilDecided(t *testing.T) {
-	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
-		s.mustGrant(t, 1, 10)
+	inLeases(t, func(t *testing.T, s *membertest.Member, m *leaseMember) {
+		mustGrant(t, s, 1, 10)
 		m.refuseAll(fmt.Errorf("%w: no answer", replica.ErrUnknown))
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		var ttl int64
 		var err error
 		var asked sync.WaitGroup
-		asked.Go(func() { ttl, err = s.keepAlive(t, 1) })
+		asked.Go(func() { ttl, err = keepAlive(t, s, 1) })
 		synctest.Wait()
 		m.refuseAll(nil)
 		asked.Wait()
-		if ttl != 0 || err != nil || s.has(1) {
+		if ttl != 0 || err != nil || hasLease(s, 1) {
 			t.Errorf("renewed a lease that was being revoked: %d, %v", ttl, err)
 		}
 	})
 }
 
 func TestTimeToLive(t *testing.T) {
-	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
-		s.mustGrant(t, 1, 10)
+	inLeases(t, func(t *testing.T, s *membertest.Member, m *leaseMember) {
+		mustGrant(t, s, 1, 10)
 		for _, key := range []string{"b", "a"} {
 			if _, err := s.Keys.Put(t.Context(), &pb.PutRequest{
 				Key: []byte(key), Lease: 1,
@@ -344,7 +346,8 @@ func TestTimeToLive(t *testing.T) {
 		resp, err := s.Leases.LeaseTimeToLive(t.Context(),
 			&pb.LeaseTimeToLiveRequest{ID: 1, Keys: true})
 		if err != nil || resp.TTL != 7 || resp.GrantedTTL != 10 ||
-			fmt.Sprintf("%s", resp.Keys) != "[a b]" || resp.Header.MemberId != uint64(testMember) {
+			fmt.Sprintf("%s", resp.Keys) != "[a b]" ||
+			resp.Header.MemberId != uint64(membertest.FakeID) {
 			t.Errorf("%v, %v", resp, err)
 		}
 		resp, err = s.Leases.LeaseTimeToLive(t.Context(),
@@ -352,7 +355,7 @@ func TestTimeToLive(t *testing.T) {
 		if err != nil || resp.TTL != -1 || resp.GrantedTTL != 0 || resp.ID != 2 {
 			t.Errorf("unknown lease: %v, %v", resp, err)
 		}
-		s.mustGrant(t, -4, 10)
+		mustGrant(t, s, -4, 10)
 		list, err := s.Leases.LeaseLeases(t.Context(), &pb.LeaseLeasesRequest{})
 		if err != nil || len(list.Leases) != 2 || list.Leases[0].ID != -4 ||
 			list.Leases[1].ID != 1 {
@@ -364,7 +367,7 @@ func TestTimeToLive(t *testing.T) {
 // TestLockLeases checks that a lock lease is one with a key ending in its ID and at most
 // leases.MaxLockKeys keys, and that KnownLeases lists those first.
 func TestLockLeases(t *testing.T) {
-	inLeases(t, func(t *testing.T, s *Server, m *leaseMember) {
+	inLeases(t, func(t *testing.T, s *membertest.Member, m *leaseMember) {
 		put := func(key string, id int64) {
 			t.Helper()
 			_, err := s.Keys.Put(t.Context(), &pb.PutRequest{Key: []byte(key), Lease: id})
@@ -373,7 +376,7 @@ func TestLockLeases(t *testing.T) {
 			}
 		}
 		for _, id := range []int64{-1, 0x1f, 0x20, 0x21, 0x22} {
-			s.mustGrant(t, id, 60)
+			mustGrant(t, s, id, 60)
 		}
 		put("lock/1f", 0x1f)
 		put("other", 0x1f)
@@ -423,7 +426,7 @@ func (l *loopback) RegisterService(d *grpc.ServiceDesc, impl any) {
 	for _, m := range d.Methods {
 		l.methods["/"+d.ServiceName+"/"+m.MethodName] = m
 	}
-	if s, ok := impl.(*Server); ok {
+	if s, ok := impl.(*member.Server); ok {
 		l.server = s
 	}
 }
@@ -466,33 +469,32 @@ func (l *loopback) Invoke(
 // TestFollowerForwardsToLeader checks that a follower batches keep-alives, and retries when the
 // leader is unreachable or changes.
 func TestFollowerForwardsToLeader(t *testing.T) {
-	inLeases(t, func(t *testing.T, leader *Server, m *leaseMember) {
-		leader.mustGrant(t, 1, 10)
+	inLeases(t, func(t *testing.T, leader *membertest.Member, m *leaseMember) {
+		mustGrant(t, leader, 1, 10)
 		way := &loopback{failures: 2}
-		leader.registerPeerServices(way)
-		follower, fake := newTestServer(t)
-		fm := &leaseMember{fakeMember: fake, changed: make(chan struct{})}
-		fm.lead(testMember, testTerm)
-		follower.reconfigure(t, fake, 0xb)
+		leader.RegisterPeerServices(way)
+		follower, fake := membertest.OpenFake(t, membertest.WithID(0xb))
+		fm := &leaseMember{Engine: fake, changed: make(chan struct{})}
+		fm.lead(membertest.FakeID, membertest.FakeTerm)
 		follower.Local.Engine = fm
 		follower.Local.Peers = peersFunc(func(id group.MemberID) (grpc.ClientConnInterface, error) {
-			if id != testMember {
+			if id != membertest.FakeID {
 				t.Errorf("called member %s", id)
 			}
 			return way, nil
 		})
-		follower.tasks.Go(follower.Leases.Lessor.Run)
-		defer func() { _ = follower.tasks.Stop(fm.Close) }()
+		follower.Supervisor().Go(follower.Leases.Lessor.Run)
+		defer func() { _ = follower.Supervisor().Stop(fm.Close) }()
 		time.Sleep(5 * time.Second)
-		if ttl, err := follower.keepAlive(t, 1); ttl != 10 || err != nil || len(way.calls) != 3 {
+		if ttl, err := keepAlive(t, follower, 1); ttl != 10 || err != nil || len(way.calls) != 3 {
 			t.Errorf("keep-alive at a follower: %d, %v after %q", ttl, err, way.calls)
 		}
 		way.calls = nil
-		leader.mustGrant(t, 2, 7)
+		mustGrant(t, leader, 2, 7)
 		var together sync.WaitGroup
 		for i := range int64(300) {
 			together.Go(func() {
-				if ttl, err := follower.keepAlive(t, i%3); ttl != []int64{0, 10, 7}[i%3] ||
+				if ttl, err := keepAlive(t, follower, i%3); ttl != []int64{0, 10, 7}[i%3] ||
 					err != nil {
 					t.Errorf("keep-alive of %d with others: %d, %v", i%3, ttl, err)
 				}
@@ -513,26 +515,26 @@ func TestFollowerForwardsToLeader(t *testing.T) {
 		began := time.Now()
 		time.AfterFunc(time.Second, func() {
 			way.gone.Store(false)
-			fm.lead(testMember, testTerm+1)
+			fm.lead(membertest.FakeID, membertest.FakeTerm+1)
 		})
-		if ttl, err := follower.keepAlive(t, 1); ttl != 10 || err != nil ||
+		if ttl, err := keepAlive(t, follower, 1); ttl != 10 || err != nil ||
 			time.Since(began) > 2*time.Second {
 			t.Errorf("keep-alive while the leader changed: %d, %v after %v", ttl, err,
 				time.Since(began))
 		}
-		m.lead(0xc, testTerm+1)
+		m.lead(0xc, membertest.FakeTerm+1)
 		synctest.Wait()
 		var waiting sync.WaitGroup
 		waiting.Go(func() {
-			if ttl, err := follower.keepAlive(t, 77); ttl != 0 || err != nil {
+			if ttl, err := keepAlive(t, follower, 77); ttl != 0 || err != nil {
 				t.Errorf("after the change of leaders: %d, %v", ttl, err)
 			}
 		})
 		time.Sleep(time.Second)
-		m.lead(testMember, testTerm+2)
+		m.lead(membertest.FakeID, membertest.FakeTerm+2)
 		waiting.Wait()
-		fm.lead(0, testTerm+3)
-		if _, err := follower.keepAlive(t, 1); !errors.Is(err, replica.ErrNoLeader) {
+		fm.lead(0, membertest.FakeTerm+3)
+		if _, err := keepAlive(t, follower, 1); !errors.Is(err, replica.ErrNoLeader) {
 			t.Errorf("without a leader: %v", err)
 		}
 	})

@@ -1,15 +1,9 @@
-package member
+package member_test
 
 import (
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/testutil/testrun"
-	"github.com/kvorum/kvorum/internal/util/assert"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 )
 
-func TestMain(m *testing.M) {
-	assert.Enable()
-	testrun.SetParallel(4)
-	testrun.CollectLess()
-	m.Run()
-}
+func TestMain(m *testing.M) { membertest.Main(m) }

@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"context"
@@ -12,13 +12,20 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/member/maintenance"
 	"github.com/kvorum/kvorum/internal/member/members"
+	"github.com/kvorum/kvorum/internal/member/space"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
+// setQuota changes --quota-backend-bytes.
+func setQuota(s *membertest.Member, sizeBytes int64) {
+	s.Space.Limits = func() space.Limits { return space.Limits{QuotaBytes: sizeBytes} }
+}
+
 // putUntilRefused puts 4 KiB values under one key, and returns the number of successful puts and
 // the error that stopped them.
-func putUntilRefused(t *testing.T, s *Server) (int, error) {
+func putUntilRefused(t *testing.T, s *membertest.Member) (int, error) {
 	t.Helper()
 	value := make([]byte, 4096)
 	for n := range 1000 {
@@ -34,8 +41,8 @@ func putUntilRefused(t *testing.T, s *Server) (int, error) {
 // TestQuotaMatchesEtcd fills the 53,248-byte quota of etcd's own test. The alarm must stay active
 // after space is freed, until it is disarmed.
 func TestQuotaMatchesEtcd(t *testing.T) {
-	s, m := newTestServer(t)
-	s.cfg.Tuning.QuotaBytes = 53248
+	s, m := membertest.OpenFake(t)
+	setQuota(s, 53248)
 	ctx := t.Context()
 	status, err := s.Monitor.Status(ctx, nil)
 	if err != nil || status.DbSize != 20<<10 || status.DbSizeInUse != 20<<10 ||
@@ -47,7 +54,7 @@ func TestQuotaMatchesEtcd(t *testing.T) {
 		t.Fatalf("%d puts, then %v", n, err)
 	}
 	if got, want := fmt.Sprint(s.Local.ActiveAlarms()), fmt.Sprint([]*pb.AlarmMember{
-		{MemberID: uint64(testMember), Alarm: pb.AlarmType_NOSPACE},
+		{MemberID: uint64(membertest.FakeID), Alarm: pb.AlarmType_NOSPACE},
 	}); got != want {
 		t.Errorf("alarms %s, want %s", got, want)
 	}
@@ -55,13 +62,13 @@ func TestQuotaMatchesEtcd(t *testing.T) {
 		fmt.Sprint(status.Errors) != "[memberID:10 alarm:NOSPACE]" {
 		t.Errorf("errors %q, %v", status.Errors, err)
 	}
-	proposed := m.proposed
+	proposed := m.Proposed
 	if _, err := putUntilRefused(t, s); !errors.Is(err, store.ErrNoSpace) ||
-		m.proposed != proposed {
-		t.Errorf("%v, and %d proposals: the alarm is raised already", err, m.proposed-proposed)
+		m.Proposed != proposed {
+		t.Errorf("%v, and %d proposals: the alarm is raised already", err, m.Proposed-proposed)
 	}
 	if _, err := s.Keys.Compact(ctx,
-		&pb.CompactionRequest{Revision: s.store.Revision()}); err != nil {
+		&pb.CompactionRequest{Revision: s.Store.Revision()}); err != nil {
 		t.Fatal(err)
 	}
 	defragmented, err := s.Maintenance.Defragment(ctx, &pb.DefragmentRequest{})
@@ -75,12 +82,12 @@ func TestQuotaMatchesEtcd(t *testing.T) {
 		t.Errorf("after compaction: %v, %v", status, err)
 	}
 	if n, err := putUntilRefused(t, s); n != 0 || !errors.Is(err, store.ErrNoSpace) ||
-		m.proposed == proposed {
+		m.Proposed == proposed {
 		t.Errorf("with free space and the alarm active: %d puts, %v", n, err)
 	}
 	resp, err := s.Maintenance.Alarm(ctx, &pb.AlarmRequest{
 		Action: pb.AlarmRequest_DEACTIVATE, Alarm: pb.AlarmType_NOSPACE,
-		MemberID: uint64(testMember),
+		MemberID: uint64(membertest.FakeID),
 	})
 	if err != nil || len(resp.Alarms) != 1 || header(resp.Header) == "" {
 		t.Fatalf("disarm: %v, %v", resp, err)
@@ -91,8 +98,8 @@ func TestQuotaMatchesEtcd(t *testing.T) {
 }
 
 func TestQuotaAppliesOnlyToPuts(t *testing.T) {
-	s, _ := newTestServer(t)
-	s.cfg.Tuning.QuotaBytes = 1
+	s, _ := membertest.OpenFake(t)
+	setQuota(s, 1)
 	ctx := t.Context()
 	if _, err := s.Keys.Txn(ctx, &pb.TxnRequest{
 		Success: []*pb.RequestOp{opTxn(&pb.TxnRequest{Failure: []*pb.RequestOp{opPut("k")}})},
@@ -105,16 +112,16 @@ func TestQuotaAppliesOnlyToPuts(t *testing.T) {
 	if _, err := s.Keys.Range(ctx, &pb.RangeRequest{Key: []byte("k")}); err != nil {
 		t.Errorf("a read: %v", err)
 	}
-	s.cfg.Tuning.QuotaBytes = -1
+	setQuota(s, -1)
 	if _, err := s.Maintenance.Alarm(ctx, &pb.AlarmRequest{
 		Action: pb.AlarmRequest_DEACTIVATE, Alarm: pb.AlarmType_NOSPACE,
-		MemberID: uint64(testMember),
+		MemberID: uint64(membertest.FakeID),
 	}); err != nil {
 		t.Fatal(err)
 	}
-	s.mustPut(t, "k", "without a quota")
+	s.MustPut(t, "k", "without a quota")
 	for set, want := range map[int64]int64{0: 2 << 30, -1: -1, 7: 7} {
-		s.cfg.Tuning.QuotaBytes = set
+		setQuota(s, set)
 		if got := s.Space.Quota(); got != want {
 			t.Errorf("quota %d is reported as %d, want %d", set, got, want)
 		}
@@ -123,7 +130,7 @@ func TestQuotaAppliesOnlyToPuts(t *testing.T) {
 
 // TestAlarmsAreListedByKind checks filtering by alarm type. NONE lists all alarms.
 func TestAlarmsAreListedByKind(t *testing.T) {
-	s, _ := newTestServer(t)
+	s, _ := membertest.OpenFake(t)
 	for _, a := range []*pb.AlarmRequest{
 		{Alarm: pb.AlarmType_CORRUPT, MemberID: 7}, {Alarm: pb.AlarmType_NOSPACE, MemberID: 9},
 		{Alarm: pb.AlarmType_NOSPACE, MemberID: 8},
@@ -154,9 +161,9 @@ func TestAlarmsAreListedByKind(t *testing.T) {
 // TestCorruptMemberDoesNotServe checks that a CORRUPT alarm blocks all writes, and blocks reads
 // only on the affected member.
 func TestCorruptMemberDoesNotServe(t *testing.T) {
-	s, _ := newTestServer(t)
+	s, _ := membertest.OpenFake(t)
 	ctx := t.Context()
-	s.mustPut(t, "k", "v")
+	s.MustPut(t, "k", "v")
 	read := func() []error {
 		_, err1 := s.Keys.Range(ctx, &pb.RangeRequest{Key: []byte("k"), Serializable: true})
 		err2 := s.Keys.RangeStream(ctx, &pb.RangeRequest{Key: []byte("k")},
@@ -180,7 +187,7 @@ func TestCorruptMemberDoesNotServe(t *testing.T) {
 		member      group.MemberID
 		read, write error
 	}{
-		{0xb, nil, store.ErrCorrupt}, {testMember, store.ErrCorrupt, store.ErrCorrupt},
+		{0xb, nil, store.ErrCorrupt}, {membertest.FakeID, store.ErrCorrupt, store.ErrCorrupt},
 		{0, store.ErrCorrupt, store.ErrCorrupt},
 	} {
 		alarm := &pb.AlarmRequest{
@@ -213,22 +220,23 @@ func TestCorruptMemberDoesNotServe(t *testing.T) {
 }
 
 func TestMoveLeader(t *testing.T) {
-	s, m := newTestServer(t)
+	s, m := membertest.OpenFake(t)
 	ctx := t.Context()
 	for target, want := range map[uint64]error{
-		0xdead: members.ErrBadTransferee, 0: members.ErrBadTransferee, uint64(testMember): nil,
+		0xdead: members.ErrBadTransferee, 0: members.ErrBadTransferee,
+		uint64(membertest.FakeID): nil,
 	} {
 		if _, err := s.Cluster.MoveLeader(ctx,
 			&pb.MoveLeaderRequest{TargetID: target}); !errors.Is(err,
-			want) || len(m.transferred) != 0 {
-			t.Errorf("to %x: %v, transferred %v", target, err, m.transferred)
+			want) || len(m.Transferred) != 0 {
+			t.Errorf("to %x: %v, transferred %v", target, err, m.Transferred)
 		}
 	}
 	if _, err := s.Cluster.MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: 0xb}); err != nil ||
-		len(m.transferred) != 1 {
-		t.Errorf("to a voter: %v, transferred %v", err, m.transferred)
+		len(m.Transferred) != 1 {
+		t.Errorf("to a voter: %v, transferred %v", err, m.Transferred)
 	}
-	m.role = replica.Follower
+	m.Role = replica.Follower
 	if _, err := s.Cluster.MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: 0xdead}); !errors.Is(err,
 		members.ErrNotLeader) {
 		t.Errorf("at a follower: %v", err)
@@ -236,7 +244,7 @@ func TestMoveLeader(t *testing.T) {
 }
 
 // slowTransfer is a member whose leadership transfer never completes.
-type slowTransfer struct{ *fakeMember }
+type slowTransfer struct{ *membertest.Engine }
 
 func (m slowTransfer) TransferLeadership(ctx context.Context, _ group.MemberID) error {
 	<-ctx.Done()
@@ -244,7 +252,7 @@ func (m slowTransfer) TransferLeadership(ctx context.Context, _ group.MemberID) 
 }
 
 func TestMoveLeaderTimeout(t *testing.T) {
-	s, m := newTestServer(t)
+	s, m := membertest.OpenFake(t)
 	s.Local.Engine = slowTransfer{m}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -255,7 +263,7 @@ func TestMoveLeaderTimeout(t *testing.T) {
 }
 
 func TestDowngrade(t *testing.T) {
-	s, _ := newTestServer(t)
+	s, _ := membertest.OpenFake(t)
 	for i, c := range []struct {
 		action  pb.DowngradeRequest_DowngradeAction
 		version string
@@ -293,7 +301,7 @@ func TestDowngrade(t *testing.T) {
 }
 
 func TestHashes(t *testing.T) {
-	s, _ := newTestServer(t)
+	s, _ := membertest.OpenFake(t)
 	ctx := t.Context()
 	// The JSON gateway omits zero fields, so a hash must not be 0.
 	if empty, err := s.Maintenance.Hash(ctx, &pb.HashRequest{}); err != nil || empty.Hash == 0 {
@@ -302,7 +310,7 @@ func TestHashes(t *testing.T) {
 	if empty, err := s.Maintenance.HashKV(ctx, &pb.HashKVRequest{}); err != nil || empty.Hash == 0 {
 		t.Errorf("hashKV of an empty store: %v, %v", empty, err)
 	}
-	s.mustPut(t, "k", "1")
+	s.MustPut(t, "k", "1")
 	hash, err := s.Maintenance.Hash(ctx, &pb.HashRequest{})
 	if err != nil || hash.Hash == 0 ||
 		header(hash.Header) != "cluster c member a term 3 revision 2" {
@@ -313,7 +321,7 @@ func TestHashes(t *testing.T) {
 		header(first.Header) != "cluster c member a term 3 revision 2" {
 		t.Errorf("hashKV: %v, %v", first, err)
 	}
-	s.mustPut(t, "k", "2")
+	s.MustPut(t, "k", "2")
 	again, err := s.Maintenance.HashKV(ctx, &pb.HashKVRequest{Revision: 2})
 	if err != nil || again.Hash != first.Hash || again.HashRevision != 2 ||
 		again.Header.Revision != 3 {
@@ -341,13 +349,13 @@ func TestHashes(t *testing.T) {
 }
 
 func TestPhysicalCompactionWaitsForTheRemoval(t *testing.T) {
-	s, _ := newTestServer(t)
+	s, _ := membertest.OpenFake(t)
 	for range 2000 {
-		s.mustPut(t, "password", "secret")
+		s.MustPut(t, "password", "secret")
 	}
-	revision := s.mustPut(t, "password", "").Header.Revision
+	revision := s.MustPut(t, "password", "").Header.Revision
 	req := &pb.CompactionRequest{Revision: revision, Physical: true}
-	if _, err := s.Keys.Compact(t.Context(), req); err != nil || s.store.Pruning() {
-		t.Errorf("returned %v; still removing revisions: %v", err, s.store.Pruning())
+	if _, err := s.Keys.Compact(t.Context(), req); err != nil || s.Store.Pruning() {
+		t.Errorf("returned %v; still removing revisions: %v", err, s.Store.Pruning())
 	}
 }

@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"errors"
@@ -13,8 +13,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/admission"
 	"github.com/kvorum/kvorum/internal/raft/sizing"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 )
 
 // machine is a controller whose measurement of the memory the test sets. It needs a synctest
@@ -26,17 +28,16 @@ type machine struct {
 
 func newMachine(budgetBytes int64) *machine {
 	m := new(machine)
-	cfg := Config{
-		Tuning: Tuning{MemoryBudgetBytes: budgetBytes}, Hooks: Hooks{ProcessMemory: m.used.Load},
+	cfg := member.Config{
+		Tuning: member.Tuning{MemoryBudgetBytes: budgetBytes},
+		Hooks:  member.Hooks{ProcessMemory: m.used.Load},
 	}
 	m.Controller = cfg.WithDefaults().NewController()
 	return m
 }
 
-func (m *machine) addMember(t *testing.T) *Server {
-	s, fake := newTestServer(t)
-	s.cfg.Controller = m.Controller
-	s.reconfigure(t, fake, testMember)
+func (m *machine) addMember(t *testing.T) *membertest.Member {
+	s, _ := membertest.OpenFake(t, func(c *member.Config) { c.Controller = m.Controller })
 	go s.Admission.Run(t.Context())
 	synctest.Wait()
 	return s
@@ -54,7 +55,7 @@ func TestLargestTenantIsLimitedFirst(t *testing.T) {
 		m := newMachine(sizing.MinBytes)
 		large, small := m.addMember(t), m.addMember(t)
 		for i := range 200 {
-			large.mustPut(t, fmt.Sprintf("%020000d", i), "v")
+			large.MustPut(t, fmt.Sprintf("%020000d", i), "v")
 		}
 		put := &pb.PutRequest{Key: []byte("k")}
 		for _, step := range []struct {
@@ -65,7 +66,7 @@ func TestLargestTenantIsLimitedFirst(t *testing.T) {
 			{100, [2]error{admission.ErrOutOfMemory, admission.ErrOutOfMemory}}, {0, [2]error{}},
 		} {
 			m.use(step.percent)
-			for i, s := range []*Server{large, small} {
+			for i, s := range []*membertest.Member{large, small} {
 				_, err := s.Keys.Put(t.Context(), put)
 				_, cleanup := s.Keys.Put(auth.Internal(t.Context()), put)
 				found := s.Admission.Observe()
@@ -91,10 +92,10 @@ func TestMemoryPressureRejectsOnlyGrowth(t *testing.T) { synctest.Test(t, testMe
 func testMemoryPressure(t *testing.T) {
 	m := newMachine(sizing.MinBytes)
 	s := m.addMember(t)
-	s.mustPut(t, "a", "1")
+	s.MustPut(t, "a", "1")
 	const many = 1001
 	for i := range many {
-		s.mustPut(t, fmt.Sprintf("k%04d", i), "1")
+		s.MustPut(t, fmt.Sprintf("k%04d", i), "1")
 	}
 	m.use(100)
 	const kubernetesCompactionKey = "compact_rev_key"
@@ -136,11 +137,11 @@ func testMemoryPressure(t *testing.T) {
 			t.Errorf("%T %v: got %v, want %v", c.req, c.req, err, c.want)
 		}
 	}
-	if keys := s.store.Keys(); keys != 1 {
+	if keys := s.Store.Keys(); keys != 1 {
 		t.Errorf("the store has %d keys, want only %s", keys, kubernetesCompactionKey)
 	}
 	m.use(0)
-	s.mustPut(t, "b", "1")
+	s.MustPut(t, "b", "1")
 }
 
 func TestValueCacheFollowsTheWorkingSet(t *testing.T) { synctest.Test(t, testValueCache) }
@@ -150,26 +151,26 @@ func testValueCache(t *testing.T) {
 	s := m.addMember(t)
 	const keys, valueBytes = 1000, 3900
 	for i := range keys {
-		s.mustPut(t, fmt.Sprintf("k%04d", i), strings.Repeat("x", valueBytes))
+		s.MustPut(t, fmt.Sprintf("k%04d", i), strings.Repeat("x", valueBytes))
 	}
 	cachedAfter := func(percent int64) int64 {
 		for range 8 { // an occasional list does not grow the cache
 			req := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
-			if _, err := s.store.Range(t.Context(), req); err != nil {
+			if _, err := s.Store.Range(t.Context(), req); err != nil {
 				t.Fatal(err)
 			}
 		}
-		cached := s.store.MemoryUse().ValueCache
+		cached := s.Store.MemoryUse().ValueCache
 		m.use(percent)
 		return cached
 	}
 	written, read := cachedAfter(0), cachedAfter(65)
-	if shrunk := s.store.MemoryUse().ValueCache; written > admission.MinCacheBytes ||
+	if shrunk := s.Store.MemoryUse().ValueCache; written > admission.MinCacheBytes ||
 		read < keys*valueBytes || shrunk > admission.MinCacheBytes {
 		t.Errorf("the cache holds %d bytes after writes, %d after misses, and %d under pressure",
 			written, read, shrunk)
 	}
-	if cachedAfter(90); s.store.MemoryUse().ValueCache != 0 {
+	if cachedAfter(90); s.Store.MemoryUse().ValueCache != 0 {
 		t.Error("the cache is not empty while writes are rejected")
 	}
 }

@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"bytes"
@@ -13,6 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
 )
 
@@ -35,8 +37,8 @@ func TestCorruptionOnAMinority(t *testing.T) {
 	for name, damage := range corruptions {
 		for n, count := 0, 1; n < count; n++ {
 			t.Run(fmt.Sprint(name, " ", n), func(t *testing.T) {
-				l := &live{t: t}
-				victim, other, left := l.crashFollower()
+				l := membertest.NewCluster(t)
+				victim, other, left := crashFollower(l)
 				used := func(b []byte) int { return len(bytes.TrimRight(b, "\x00")) }
 				paths := slices.DeleteFunc(slices.Sorted(maps.Keys(left)),
 					func(path string) bool { return used(left[path]) == 0 })
@@ -46,10 +48,10 @@ func TestCorruptionOnAMinority(t *testing.T) {
 				count = len(paths)
 				path := paths[n%count]
 				left[path] = damage(left[path], used(left[path]))
-				err := l.recover(victim, diskOf(t, left))
+				err := recoverOn(l, victim, membertest.DiskOf(t, left))
 				t.Logf("%s: %v", path, err)
 				served[err == nil]++
-				waitFor(t, "the others serve", func() bool { return other.hasAll(t) })
+				membertest.WaitFor(t, "the others serve", func() bool { return hasAll(t, other) })
 			})
 		}
 	}
@@ -60,47 +62,52 @@ func TestCorruptionOnAMinority(t *testing.T) {
 
 // crashFollower starts three members and returns the files of a follower after a power loss. Half
 // of the keys are in its database, and the rest only in its Raft log.
-func (l *live) crashFollower() (victim, other *liveMember, left map[string][]byte) {
-	t := l.t
-	all := l.three(func() vfs.FS { return vfs.NewCrashableMem() })
+func crashFollower(
+	l *membertest.Cluster,
+) (victim, other *membertest.Member, left map[string][]byte) {
+	t := l.T
+	all := l.StartThree(func() vfs.FS { return vfs.NewCrashableMem() })
 	if victim, other = all[0], all[1]; victim.Monitor.Meter.Measure().IsLeader {
 		victim, other = other, victim
 	}
 	for i := range corruptionKeys {
 		put := &pb.PutRequest{Key: fmt.Appendf(nil, "k%03d", i), Value: []byte(value(i))}
-		waitFor(t, "a put", func() bool {
+		membertest.WaitFor(t, "a put", func() bool {
 			_, err := victim.Keys.Put(t.Context(), put)
 			return err == nil
 		})
 		if i == corruptionKeys/2 {
-			if err := victim.store.Flush(); err != nil {
+			if err := victim.Store.Flush(); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	cut := victim.cfg.FS.(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{})
+	cut := victim.Config.FS.(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{})
 	if err := victim.Close(); err != nil {
 		t.Fatal(err)
 	}
-	return victim, other, files(t, cut, "data", map[string][]byte{})
+	return victim, other, membertest.ReadFiles(t, cut, "data", map[string][]byte{})
 }
 
-// recover restarts a member on disk. It returns nil if the member serves, and otherwise its stop
+// recoverOn restarts a member on disk. It returns nil if the member serves, and otherwise its stop
 // reason.
-func (l *live) recover(m *liveMember, disk vfs.FS) (err error) {
+func recoverOn(l *membertest.Cluster, m *membertest.Member, disk vfs.FS) (err error) {
 	broken, fatal := context.WithCancelCause(context.Background())
 	defer fatal(nil)
-	if m, err = l.restart(m, func(c *Config) { c.FS, c.Store.Fatal = disk, fatal }); err != nil {
+	m, err = l.Restart(m, func(c *member.Config) {
+		c.FS, c.Store.Fatal = disk, fatal
+	})
+	if err != nil {
 		return err
 	}
-	waitFor(l.t, "the member serves or stops", func() bool {
+	membertest.WaitFor(l.T, "the member serves or stops", func() bool {
 		select {
 		case <-broken.Done():
 			err = context.Cause(broken)
 		case <-m.Done():
 			err = m.Err()
 		default:
-			return m.hasAll(l.t)
+			return hasAll(l.T, m)
 		}
 		return true
 	})
@@ -108,7 +115,7 @@ func (l *live) recover(m *liveMember, disk vfs.FS) (err error) {
 }
 
 // hasAll reports whether a member serves a read. If it does, it must have all keys.
-func (m *liveMember) hasAll(t *testing.T) bool {
+func hasAll(t *testing.T, m *membertest.Member) bool {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
@@ -117,11 +124,11 @@ func (m *liveMember) hasAll(t *testing.T) bool {
 		return false
 	}
 	if len(resp.Kvs) != corruptionKeys {
-		t.Fatalf("%s serves %d of %d keys", m.cfg.Name, len(resp.Kvs), corruptionKeys)
+		t.Fatalf("%s serves %d of %d keys", m.Config.Name, len(resp.Kvs), corruptionKeys)
 	}
 	for i, kv := range resp.Kvs {
 		if string(kv.Value) != value(i) {
-			t.Fatalf("%s serves another value of %s", m.cfg.Name, kv.Key)
+			t.Fatalf("%s serves another value of %s", m.Config.Name, kv.Key)
 		}
 	}
 	return true

@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"sync"
@@ -12,6 +12,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -22,7 +24,7 @@ func TestPipeliningFollowsTheFeatureLevel(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var stalled atomic.Bool
 			resume := make(chan struct{})
-			s, err := Open(Config{
+			s, err := membertest.Open(member.Config{
 				FS: errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 					if op.Kind == errorfs.OpFileSyncData && stalled.Load() {
 						<-resume
@@ -30,7 +32,8 @@ func TestPipeliningFollowsTheFeatureLevel(t *testing.T) {
 					return nil
 				})),
 				DataDir: "data", Store: store.Options{Deterministic: true},
-				Limits: replica.Limits{SegmentBytes: 64 << 10}, Tuning: Tuning{HoldUpgrade: hold},
+				Limits: replica.Limits{SegmentBytes: 64 << 10},
+				Tuning: member.Tuning{HoldUpgrade: hold},
 			})
 			if err != nil {
 				t.Fatal(err)

@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"context"
@@ -13,12 +13,14 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/admission"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 )
 
 func TestStalledDownloadLosesItsSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, _ := newTestServer(t)
+		s, _ := membertest.OpenFake(t)
 		ctx, stop := context.WithCancel(t.Context())
 		const maxSnapshots = 4
 		ended := make(chan error, maxSnapshots)
@@ -52,8 +54,8 @@ func TestStalledDownloadLosesItsSlot(t *testing.T) {
 }
 
 func TestTenantsHistoryCannotFillTheDatabase(t *testing.T) {
-	s, _ := newTestServer(t)
-	s.cfg.Tuning.QuotaBytes = 4 << 20
+	s, _ := membertest.OpenFake(t)
+	setQuota(s, 4<<20)
 	propose := func(ext command.Extension) {
 		t.Helper()
 		req := new(pb.InternalRaftRequest)
@@ -62,7 +64,7 @@ func TestTenantsHistoryCannotFillTheDatabase(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	upgrade := command.Upgrade{Level: 1, ConfigIndex: s.store.Position().ConfigIndex}
+	upgrade := command.Upgrade{Level: 1, ConfigIndex: s.Store.Position().ConfigIndex}
 	if _, err := s.Local.Engine.Submit(command.EncodeUpgrade(upgrade), nil); err != nil {
 		t.Fatal(err)
 	}
@@ -77,19 +79,17 @@ func TestTenantsHistoryCannotFillTheDatabase(t *testing.T) {
 	if !errors.Is(err, store.ErrQuotaExceeded) || len(s.Local.ActiveAlarms()) > 0 {
 		t.Fatalf("got %v, with alarms %v", err, s.Local.ActiveAlarms())
 	}
-	s.mustPut(t, "/a/k", `{"metadata":{"deletionTimestamp":"2030-01-01T00:00:00Z"}}`)
-	revision := s.mustPut(t, "/b/k", "v").Header.Revision
+	s.MustPut(t, "/a/k", `{"metadata":{"deletionTimestamp":"2030-01-01T00:00:00Z"}}`)
+	revision := s.MustPut(t, "/b/k", "v").Header.Revision
 	if _, err := s.Keys.Compact(t.Context(),
 		&pb.CompactionRequest{Revision: revision}); err != nil {
 		t.Fatal(err)
 	}
-	s.mustPut(t, "/a/k", "v")
+	s.MustPut(t, "/a/k", "v")
 }
 
 func TestLeakedLeasesLeaveAShare(t *testing.T) {
-	s, fake := newTestServer(t)
-	s.cfg.MaxLeases = 90
-	s.reconfigure(t, fake, testMember)
+	s, _ := membertest.OpenFake(t, func(c *member.Config) { c.MaxLeases = 90 })
 	// grant requests the leases from first to first+99, and returns how many were granted.
 	grant := func(host string, first int64) (granted int) {
 		who := auth.Caller{Client: auth.NewClient(auth.GRPC, host+":1", "")}

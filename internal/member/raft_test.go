@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"fmt"
@@ -7,12 +7,13 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 // logMember has a Raft log that starts at first, with 10 bytes in each entry.
 type logMember struct {
-	*fakeMember
+	*membertest.Engine
 	first group.Index
 }
 
@@ -25,11 +26,11 @@ func (m logMember) Committed(from group.Index, _ uint64) ([]*raftpb.Entry, error
 
 // TestLastEntries checks the order, the count and size limits, and the start of the log.
 func TestLastEntries(t *testing.T) {
-	s, fake := newTestServer(t)
+	s, fake := membertest.OpenFake(t)
 	for range 6 {
-		s.mustPut(t, "k", "v")
+		s.MustPut(t, "k", "v")
 	}
-	last := uint64(s.store.Position().Index)
+	last := uint64(s.Store.Position().Index)
 	for _, c := range []struct {
 		first             group.Index
 		most, bytes, want int

@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"context"
@@ -13,19 +13,22 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
 // soleMember returns a member on a simulated disk that has acknowledged one put.
-func soleMember(t *testing.T) *liveMember {
-	m := (&live{t: t}).bootstrap(func(cfg *Config) { cfg.FS = simdisk.New(simdisk.Options{}) })[0]
-	waitFor(t, "the feature level, whose rise is flushed", func() bool {
+func soleMember(t *testing.T) *membertest.Member {
+	onDisk := func(cfg *member.Config) { cfg.FS = simdisk.New(simdisk.Options{}) }
+	m := membertest.NewCluster(t).Bootstrap(onDisk)[0]
+	membertest.WaitFor(t, "the feature level, whose rise is flushed", func() bool {
 		return m.Local.FeatureLevel() == level.Max
 	})
-	mustSucceed(t)(m.Keys.Put(t.Context(), &pb.PutRequest{Key: []byte("key")}))
+	membertest.MustSucceed(t)(m.Keys.Put(t.Context(), &pb.PutRequest{Key: []byte("key")}))
 	return m
 }
 
@@ -33,17 +36,18 @@ func soleMember(t *testing.T) *liveMember {
 func TestRecoveryReplaysBeyondTheCommitIndex(t *testing.T) {
 	t.Parallel()
 	m := soleMember(t)
-	fs := m.cfg.FS.(*simdisk.FS).Crash(rand.New(rand.NewPCG(1, 2)), simdisk.KeepAll)
+	fs := m.Config.FS.(*simdisk.FS).Crash(rand.New(rand.NewPCG(1, 2)), simdisk.KeepAll)
 	log, err := raftlog.Open(raftlog.Options{
-		FS: fs, Dir: m.dir.LogPath(),
+		FS: fs, Dir: m.Dir.LogPath(),
 		Identity: raftlog.Identity{Cluster: m.Local.ClusterID(), Member: m.Local.ID()},
 	})
-	mustSucceed(t)(nil, err)
+	membertest.MustSucceed(t)(nil, err)
 	hard := log.HardState()
 	hard.Commit = new(uint64(1))
-	mustSucceed(t)(nil, errors.Join(log.Append(raftlog.Batch{HardState: hard}), log.Close()))
-	job := &restore.Job{Plan: restore.NewPlan(), Source: restore.Directory{Path: m.cfg.DataDir}}
-	mustSucceed(t)(nil, job.DryRun(t.Context(), store.Options{FS: fs, Dir: "recovered"}))
+	membertest.MustSucceed(t)(nil,
+		errors.Join(log.Append(raftlog.Batch{HardState: hard}), log.Close()))
+	job := &restore.Job{Plan: restore.NewPlan(), Source: restore.Directory{Path: m.Config.DataDir}}
+	membertest.MustSucceed(t)(nil, job.DryRun(t.Context(), store.Options{FS: fs, Dir: "recovered"}))
 	if got := job.Plan.Stores[0].Contents; got.Keys != 1 {
 		t.Errorf("recovered %v", got)
 	}
@@ -66,7 +70,7 @@ func (s repairStream) RecvMsg(m any) (err error) {
 func TestRepairRequiresTheSameHistory(t *testing.T) {
 	t.Parallel()
 	source := soleMember(t)
-	for _, m := range []*liveMember{source, soleMember(t)} {
+	for _, m := range []*membertest.Member{source, soleMember(t)} {
 		err := source.Integrity.SendDatabase(repairStream{history: m.Local.Replica().History()})
 		if (err == nil) != (m == source) {
 			t.Errorf("same history: %t, error: %v", m == source, err)
@@ -76,30 +80,32 @@ func TestRepairRequiresTheSameHistory(t *testing.T) {
 
 func TestReadErrorsOnAllMembersPass(t *testing.T) {
 	t.Parallel()
-	c := startTrial(t, 1, func(cfg *Config) { cfg.ElectionTicks = 5 })
-	for i, m := range c.members { // empties the caches
-		mustSucceed(t)(nil, m.Close())
-		c.members[i] = c.reopen(m)
+	c := membertest.StartTrial(t, 1, func(cfg *member.Config) { cfg.ElectionTicks = 5 })
+	for i, m := range c.Members { // empties the caches
+		membertest.MustSucceed(t)(nil, m.Close())
+		c.Members[i] = c.Reopen(m)
 	}
-	c.awaitHealth()
-	for _, m := range c.members {
-		m.failReads(".sst")
+	c.AwaitHealth()
+	for _, m := range c.Members {
+		m.FailReads(".sst")
 	}
-	waitFor(t, "failed databases", func() bool {
+	membertest.WaitFor(t, "failed databases", func() bool {
 		// A member that has failed proposes nothing that could make the others read their tables.
-		for _, m := range c.members {
-			if m.store.Damage().Err == nil {
-				_ = c.write(m, 2*c.rng.IntN(trialKeys/2))
+		for _, m := range c.Members {
+			if m.Store.Damage().Err == nil {
+				_ = c.Write(m, 2*c.Rand.IntN(membertest.TrialKeys/2))
 			}
 		}
-		return !slices.ContainsFunc(c.members, func(m *liveMember) bool {
-			return m.store.Flush() != nil || m.store.Damage().Err == nil
+		return !slices.ContainsFunc(c.Members, func(m *membertest.Member) bool {
+			return m.Store.Flush() != nil || m.Store.Damage().Err == nil
 		})
 	})
-	for _, m := range c.members {
-		m.cfg.FS.(*simdisk.FS).SetHook(nil)
+	for _, m := range c.Members {
+		m.Config.FS.(*simdisk.FS).SetHook(nil)
 	}
-	for _, m := range c.members {
-		waitFor(t, "a write", func() bool { return c.write(m, 2) == nil && c.read(m, 0) == nil })
+	for _, m := range c.Members {
+		membertest.WaitFor(t, "a write", func() bool {
+			return c.Write(m, 2) == nil && c.Read(m, 0) == nil
+		})
 	}
 }

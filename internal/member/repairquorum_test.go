@@ -1,27 +1,30 @@
-package member
+package member_test
 
 import (
 	"errors"
-	"math/rand/v2"
 	"path"
 	"strings"
 	"testing"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 )
 
 // suspend restarts members without the file that names their databases.
-func (c *trial) suspend(members ...int) {
+func suspend(c *membertest.Trial, members ...int) {
 	for _, i := range members {
-		m := c.members[i]
-		mustSucceed(c.t)(nil, m.Close())
-		mustSucceed(c.t)(nil, m.cfg.FS.Remove(path.Join(m.dir.StatePath(), "CURRENT")))
-		mustSucceed(c.t)(datadir.Verify(m.cfg.FS, m.cfg.DataDir, "")) // or it would be replaced
-		c.members[i] = c.reopen(m)
+		m := c.Members[i]
+		membertest.MustSucceed(c.T)(nil, m.Close())
+		membertest.MustSucceed(c.T)(nil,
+			m.Config.FS.Remove(path.Join(m.Dir.StatePath(), "CURRENT")))
+		// A member whose files do not pass this check would be replaced.
+		membertest.MustSucceed(c.T)(datadir.Verify(m.Config.FS, m.Config.DataDir, ""))
+		c.Members[i] = c.Reopen(m)
 	}
 }
 
@@ -29,19 +32,19 @@ func (c *trial) suspend(members ...int) {
 // entry at first. A scrub has also found corruption outside its data.
 func TestLastDatabaseLags(t *testing.T) {
 	t.Parallel()
-	c := startTrial(t, 1, func(cfg *Config) { cfg.ElectionTicks = 5 })
-	mustSucceed(t)(nil, c.members[0].Close())
-	waitFor(t, "a write", func() bool { return c.write(c.members[1], 1) == nil })
-	c.suspend(1, 2)
-	c.members[0] = c.reopen(c.members[0])
-	c.members[0].failReads("MANIFEST")
-	if err := c.members[0].Integrity.Scrub(t.Context()); !errors.Is(err, store.ErrDamaged) {
+	c := membertest.StartTrial(t, 1, func(cfg *member.Config) { cfg.ElectionTicks = 5 })
+	membertest.MustSucceed(t)(nil, c.Members[0].Close())
+	membertest.WaitFor(t, "a write", func() bool { return c.Write(c.Members[1], 1) == nil })
+	suspend(c, 1, 2)
+	c.Members[0] = c.Reopen(c.Members[0])
+	c.Members[0].FailReads("MANIFEST")
+	if err := c.Members[0].Integrity.Scrub(t.Context()); !errors.Is(err, store.ErrDamaged) {
 		t.Fatalf("the scrub returned %v", err)
 	}
-	waitFor(t, "a read", func() bool { return c.read(c.members[0], 1) == nil })
-	waitFor(t, "a repair", func() bool {
-		_, err := c.members[1].Integrity.Repair(t.Context())
-		return err == nil && c.read(c.members[1], 1) == nil
+	membertest.WaitFor(t, "a read", func() bool { return c.Read(c.Members[0], 1) == nil })
+	membertest.WaitFor(t, "a repair", func() bool {
+		_, err := c.Members[1].Integrity.Repair(t.Context())
+		return err == nil && c.Read(c.Members[1], 1) == nil
 	})
 }
 
@@ -49,25 +52,27 @@ func TestLastDatabaseLags(t *testing.T) {
 // campaigns, so there is no leader until another has repaired itself.
 func TestRepairWithoutLeader(t *testing.T) {
 	t.Parallel()
-	c := startTrial(t, 1, func(cfg *Config) { cfg.ElectionTicks = 5 })
-	mustSucceed(t)(nil, c.members[1].Close())
-	waitFor(t, "a write", func() bool { return c.write(c.members[0], 1) == nil })
-	mustSucceed(t)(nil, c.members[2].Close())
-	mustSucceed(t)(nil, c.members[0].Close())
-	c.suspend(1)
-	c.members[0].cfg.ElectionTicks = 1 << 20
-	c.members[0] = c.reopen(c.members[0])
-	waitFor(t, "a repair", func() bool { return c.members[1].store.Failure() == nil })
+	c := membertest.StartTrial(t, 1, func(cfg *member.Config) { cfg.ElectionTicks = 5 })
+	membertest.MustSucceed(t)(nil, c.Members[1].Close())
+	membertest.WaitFor(t, "a write", func() bool { return c.Write(c.Members[0], 1) == nil })
+	membertest.MustSucceed(t)(nil, c.Members[2].Close())
+	membertest.MustSucceed(t)(nil, c.Members[0].Close())
+	suspend(c, 1)
+	c.Members[0].Config.ElectionTicks = 1 << 20
+	c.Members[0] = c.Reopen(c.Members[0])
+	membertest.WaitFor(t, "a repair", func() bool { return c.Members[1].Store.Failure() == nil })
 }
 
 // TestFullBacklogStartsRepair runs without autopilot. The leader keeps its role, but could not
 // commit without a repair.
 func TestFullBacklogStartsRepair(t *testing.T) {
 	t.Parallel()
-	c := startTrial(t, 1, func(cfg *Config) { cfg.Limits.LogCatchUpBytes = 64 << 10 })
-	c.suspend(1, 2)
+	c := membertest.StartTrial(t, 1, func(cfg *member.Config) {
+		cfg.Limits.LogCatchUpBytes = 64 << 10
+	})
+	suspend(c, 1, 2)
 	for range 200 {
-		waitFor(t, "a write", func() bool { return c.write(c.members[0], 1) == nil })
+		membertest.WaitFor(t, "a write", func() bool { return c.Write(c.Members[0], 1) == nil })
 	}
 }
 
@@ -75,19 +80,16 @@ func TestFullBacklogStartsRepair(t *testing.T) {
 // a crash, to the salvage of the writes that only its later segments have.
 func TestLastCopyWithUnreadableLog(t *testing.T) {
 	t.Parallel()
-	c := &trial{
-		live: live{t: t}, rng: rand.New(rand.NewPCG(1, 2)),
-		values: map[string]string{}, unknown: map[string][]string{},
-	}
+	c := membertest.NewTrial(t, 1)
 	fs := simdisk.New(simdisk.Options{})
-	m := c.bootstrap(func(cfg *Config) { cfg.FS = fs })[0]
+	m := c.Bootstrap(func(cfg *member.Config) { cfg.FS = fs })[0]
 	for i := range 100 {
-		if waitFor(t, "a write", func() bool { return c.write(m, 1) == nil }); i == 90 {
-			mustSucceed(t)(nil, m.store.Flush())
+		if membertest.WaitFor(t, "a write", func() bool { return c.Write(m, 1) == nil }); i == 90 {
+			membertest.MustSucceed(t)(nil, m.Store.Flush())
 		}
 	}
-	first := path.Join(m.dir.LogPath(), "0000000000000001.")
-	m.failReads(first)
+	first := path.Join(m.Dir.LogPath(), "0000000000000001.")
+	m.FailReads(first)
 	_ = m.Integrity.Scrub(t.Context())
 	if o := m.Integrity.Observe(); len(o) != 1 || o[0].Code != health.LogCorrupt ||
 		strings.Contains(o[0].Detail, "empty data directory") {
@@ -98,17 +100,17 @@ func TestLastCopyWithUnreadableLog(t *testing.T) {
 		t.Errorf("the repair returned %v", err)
 	}
 
-	crashed := &liveMember{Server: m.Server, cfg: m.cfg}
-	crashed.cfg.FS = fs.Crash(c.rng, simdisk.KeepAll)
-	crashed.failReads(first)
-	mustSucceed(t)(restore.Survivor{
-		DataDir: m.cfg.DataDir, PeerURLs: m.cfg.InitialCluster[m.cfg.Name],
-		Store: store.Options{FS: crashed.cfg.FS},
+	crashed := &membertest.Member{Assembly: m.Assembly, Config: m.Config}
+	crashed.Config.FS = fs.Crash(c.Rand, simdisk.KeepAll)
+	crashed.FailReads(first)
+	membertest.MustSucceed(t)(restore.Survivor{
+		DataDir: m.Config.DataDir, PeerURLs: m.Config.InitialCluster[m.Config.Name],
+		Store: store.Options{FS: crashed.Config.FS},
 	}.Recover(t.Context(), &restore.Job{
 		Plan:   &restore.Plan{Stores: []*restore.Store{{Action: restore.Restore}}},
-		Source: restore.Salvage{Directory: restore.Directory{Path: m.cfg.DataDir}},
+		Source: restore.Salvage{Directory: restore.Directory{Path: m.Config.DataDir}},
 	}))
-	crashed.cfg.FS.(*simdisk.FS).SetHook(nil)
-	m = c.reopen(crashed)
-	waitFor(t, "a read", func() bool { return c.read(m, 1) == nil })
+	crashed.Config.FS.(*simdisk.FS).SetHook(nil)
+	m = c.Reopen(crashed)
+	membertest.WaitFor(t, "a read", func() bool { return c.Read(m, 1) == nil })
 }

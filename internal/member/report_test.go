@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"errors"
@@ -9,11 +9,12 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/kvorum/kvorum/internal/member/peerrpc"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 )
 
 // TestCollectReports checks that a member without a valid report is listed with an error.
 func TestCollectReports(t *testing.T) {
-	s := newViewServer(t)
+	s, _ := membertest.OpenFake(t)
 	s.Reports.ServeReport("echo", func(query []byte) (any, error) { return string(query), nil })
 	for _, c := range []struct {
 		data string
@@ -26,7 +27,7 @@ func TestCollectReports(t *testing.T) {
 			want: peerrpc.ErrNoReport.Error()},
 		{err: errors.New("down"), want: "failed to reach the member: down"},
 	} {
-		s.Local.Peers = fakePeers{answer: func(_ string, reply any) error {
+		s.Local.Peers = membertest.Peers{Respond: func(_ string, reply any) error {
 			reply.(*wrapperspb.BytesValue).Value = []byte(c.data)
 			return c.err
 		}}

@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"bytes"
@@ -15,16 +15,18 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/request"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/replica"
 )
 
 // TestBegin checks the responses of concurrent pending requests, and that blocking ones need
 // Resume.
 func TestBegin(t *testing.T) {
-	s, err := Open(Config{
-		DataDir: "data", FS: vfs.NewMem(), Limits: smallLog,
-		Tuning: Tuning{TickInterval: 5 * time.Millisecond},
+	s, err := membertest.Open(member.Config{
+		DataDir: "data", FS: vfs.NewMem(), Limits: membertest.SmallLog,
+		Tuning: member.Tuning{TickInterval: 5 * time.Millisecond},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -49,7 +51,7 @@ func TestBegin(t *testing.T) {
 	}
 	finish := func(b request.Pending) (proto.Message, error) {
 		<-b.Done()
-		return finishNow(b, nil)
+		return membertest.FinishNow(b, nil)
 	}
 	for i, want := range []func(proto.Message) bool{
 		func(m proto.Message) bool { return m.(*pb.PutResponse).PrevKv == nil },
@@ -72,7 +74,7 @@ func TestBegin(t *testing.T) {
 	keepAlive := func(id int64) (proto.Message, error) {
 		for {
 			kept, err := finish(begin(s, &pb.LeaseKeepAliveRequest{ID: id}))
-			if !errors.Is(err, errUnfinished) {
+			if !errors.Is(err, membertest.ErrUnfinished) {
 				return kept, err
 			}
 		}
@@ -120,7 +122,7 @@ func TestBegin(t *testing.T) {
 		},
 	} {
 		slow := begin(s, c.req)
-		if resp, err := finish(slow); !errors.Is(err, errUnfinished) {
+		if resp, err := finish(slow); !errors.Is(err, membertest.ErrUnfinished) {
 			t.Errorf("%s: %v, %v", name, resp, err)
 		}
 		if resp, err := s.Requests.Wait(t.Context(), slow); err != nil || !c.want(resp) {
@@ -138,7 +140,7 @@ func TestBegin(t *testing.T) {
 		},
 		"a compaction": {&pb.CompactionRequest{Revision: 99}, store.ErrFutureRev},
 		"too many operations": {
-			&pb.TxnRequest{Success: make([]*pb.RequestOp, s.cfg.MaxTxnOps+1)},
+			&pb.TxnRequest{Success: make([]*pb.RequestOp, member.DefaultMaxTxnOps+1)},
 			request.ErrTooManyOps,
 		},
 	} {
@@ -153,7 +155,7 @@ func TestBegin(t *testing.T) {
 		t.Error("Begin accepted a watch")
 	}
 	reading := begin(s, &pb.RangeRequest{Key: k})
-	if _, err := finishNow(reading, context.Canceled); err != nil &&
+	if _, err := membertest.FinishNow(reading, context.Canceled); err != nil &&
 		!errors.Is(err, context.Canceled) {
 		t.Errorf("abandoned read: %v", err)
 	}
@@ -167,10 +169,8 @@ func TestBegin(t *testing.T) {
 
 // withUsers returns a Server with authentication enabled. The user "alice" may read and write
 // the key "k", and has the token "abcdefghijklmnop.1".
-func withUsers(t *testing.T) (*Server, *fakeMember, auth.Caller) {
-	s, m := newTestServer(t)
-	s.cfg.Tuning.BcryptCost = 4
-	s.reconfigure(t, m, testMember)
+func withUsers(t *testing.T) (*membertest.Member, *membertest.Engine, auth.Caller) {
+	s, m := membertest.OpenFake(t, func(c *member.Config) { c.Tuning.BcryptCost = 4 })
 	ctx := auth.Internal(t.Context())
 	for _, req := range []*pb.InternalRaftRequest{
 		{AuthUserAdd: &pb.AuthUserAddRequest{
@@ -196,7 +196,7 @@ func withUsers(t *testing.T) (*Server, *fakeMember, auth.Caller) {
 	}
 	const token = "abcdefghijklmnop.1"
 	s.Auth.Tokens().Apply([]auth.TokenChange{{Token: token, User: "alice"}})
-	m.proposed, m.reads = 0, 0
+	m.Proposed, m.Reads = 0, 0
 	return s, m, auth.Caller{Token: token, HasToken: true}
 }
 
@@ -211,7 +211,7 @@ func TestBeginWithUsers(t *testing.T) {
 	} {
 		b := s.Requests.Begin(alice, req, nil)
 		<-b.Done()
-		if _, err := finishNow(b, nil); err != nil {
+		if _, err := membertest.FinishNow(b, nil); err != nil {
 			t.Errorf("%T: %v", req, err)
 		}
 	}
@@ -229,16 +229,17 @@ func TestBeginWithUsers(t *testing.T) {
 			0, 3,
 		},
 	} {
-		m.proposed, m.reads = 0, 0
+		m.Proposed, m.Reads = 0, 0
 		b := s.Requests.Begin(c.who, &pb.PutRequest{Key: []byte(c.key)}, nil)
-		if _, err := finishNow(b, nil); !errors.Is(err, errUnfinished) || m.reads != 0 {
-			t.Errorf("%s: %v after %d reads", name, err, m.reads)
+		_, err := membertest.FinishNow(b, nil)
+		if !errors.Is(err, membertest.ErrUnfinished) || m.Reads != 0 {
+			t.Errorf("%s: %v after %d reads", name, err, m.Reads)
 		}
 		if _, err := s.Requests.Wait(t.Context(), b); !errors.Is(err, c.want) ||
-			m.proposed != c.proposed ||
-			m.reads != c.reads {
-			t.Errorf("%s: %v, want %v; %d proposals, %d reads", name, err, c.want, m.proposed,
-				m.reads)
+			m.Proposed != c.proposed ||
+			m.Reads != c.reads {
+			t.Errorf("%s: %v, want %v; %d proposals, %d reads", name, err, c.want, m.Proposed,
+				m.Reads)
 		}
 		get := s.Requests.Begin(c.who, &pb.RangeRequest{Key: []byte(c.key)}, nil)
 		if _, err := s.Requests.Wait(t.Context(), get); !errors.Is(err, c.want) {
@@ -266,20 +267,21 @@ func TestUsersChangeUnderAWrite(t *testing.T) {
 		},
 	} {
 		s, m, alice := withUsers(t)
-		m.first = func() {
+		m.BeforeApply = func() {
 			if err := s.Requests.ProposeAsCaller(auth.Internal(t.Context()), c.change); err != nil {
 				t.Error(err)
 			}
 		}
 		b := s.Requests.Begin(alice, &pb.PutRequest{Key: []byte("k")}, nil)
 		<-b.Done()
-		if _, err := finishNow(b, nil); !errors.Is(err, errUnfinished) || s.store.Keys() != 0 {
-			t.Errorf("%s: %v, and there are %d keys", name, err, s.store.Keys())
+		_, err := membertest.FinishNow(b, nil)
+		if !errors.Is(err, membertest.ErrUnfinished) || s.Store.Keys() != 0 {
+			t.Errorf("%s: %v, and there are %d keys", name, err, s.Store.Keys())
 		}
 		if _, err := s.Requests.Wait(t.Context(), b); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
-		if written := s.store.Keys() == 1; written != (c.want == nil) {
+		if written := s.Store.Keys() == 1; written != (c.want == nil) {
 			t.Errorf("%s: written: %v", name, written)
 		}
 	}
@@ -288,9 +290,9 @@ func TestUsersChangeUnderAWrite(t *testing.T) {
 // TestAbandonWrite checks that an abandoned write either completes or reports that it was not sent
 // or has an unknown outcome.
 func TestAbandonWrite(t *testing.T) {
-	s, err := Open(Config{
-		DataDir: "data", FS: vfs.NewMem(), Limits: smallLog,
-		Tuning: Tuning{TickInterval: 5 * time.Millisecond},
+	s, err := membertest.Open(member.Config{
+		DataDir: "data", FS: vfs.NewMem(), Limits: membertest.SmallLog,
+		Tuning: member.Tuning{TickInterval: 5 * time.Millisecond},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -298,14 +300,14 @@ func TestAbandonWrite(t *testing.T) {
 	defer s.Close()
 	<-s.Ready()
 	begun := begin(s, &pb.PutRequest{Key: []byte("k"), Value: []byte("v")})
-	if _, err := finishNow(begun, context.DeadlineExceeded); err != nil &&
+	if _, err := membertest.FinishNow(begun, context.DeadlineExceeded); err != nil &&
 		!errors.Is(err, replica.ErrUnknown) && !errors.Is(err, replica.ErrNotSent) {
 		t.Errorf("abandoned write: %v", err)
 	}
 }
 
 // begin starts a request from its wire encoding, as the gRPC server does.
-func begin(s *Server, req proto.Message) request.Pending {
+func begin(s *membertest.Member, req proto.Message) request.Pending {
 	sent, err := proto.Marshal(req)
 	if err != nil {
 		return nil
@@ -316,22 +318,10 @@ func begin(s *Server, req proto.Message) request.Pending {
 // TestRequestsFitMessages checks that a request size limit too large to replicate is rejected, and
 // that the error gives the maximum.
 func TestRequestsFitMessages(t *testing.T) {
-	cfg := Config{DataDir: "data", FS: vfs.NewMem()}
+	cfg := member.Config{DataDir: "data", FS: vfs.NewMem()}
 	cfg.MaxRequestBytes = replica.MaxCommandBytes
-	_, err := Open(cfg)
+	_, err := membertest.Open(cfg)
 	if err == nil || !strings.Contains(err.Error(), "at most 134152192") {
 		t.Errorf("got %v", err)
 	}
-}
-
-// errUnfinished stands for request.NeedsResume among the expected errors.
-var errUnfinished = errors.New("the request needs Resume")
-
-// finishNow calls Finish, and returns errUnfinished if the request has no result yet.
-func finishNow(r request.Pending, cause error) (proto.Message, error) {
-	resp, progress, err := r.Finish(cause)
-	if progress == request.NeedsResume && resp == nil && err == nil {
-		return nil, errUnfinished
-	}
-	return resp, err
 }

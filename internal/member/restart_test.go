@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"bytes"
@@ -16,9 +16,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/access"
 	"github.com/kvorum/kvorum/internal/member/maintenance"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -26,20 +28,20 @@ import (
 
 // crashingCluster is a cluster whose members can be restarted.
 type crashingCluster struct {
-	*live
-	members []*liveMember
+	*membertest.Cluster
+	members []*membertest.Member
 }
 
 func newCrashingPair(t *testing.T) *crashingCluster {
-	l := &live{t: t}
-	onDisk := func(cfg *Config) { cfg.FS = simdisk.New(simdisk.Options{}) }
-	p := &crashingCluster{l, l.bootstrap(onDisk, onDisk)}
+	l := membertest.NewCluster(t)
+	onDisk := func(cfg *member.Config) { cfg.FS = simdisk.New(simdisk.Options{}) }
+	p := &crashingCluster{l, l.Bootstrap(onDisk, onDisk)}
 	// A starting member proposes entries. One that follows the test's last entry would store the
 	// commit that cutPower must lose.
 	for _, m := range p.members {
 		<-m.Ready()
 	}
-	waitFor(t, "the feature level, whose rise is flushed", func() bool {
+	membertest.WaitFor(t, "the feature level, whose rise is flushed", func() bool {
 		return p.members[0].Local.FeatureLevel() == level.Max
 	})
 	return p
@@ -47,25 +49,25 @@ func newCrashingPair(t *testing.T) *crashingCluster {
 
 // cutPower stops both members, and restarts the first. That member has lost the unsynced record of
 // the last entry's commit.
-func (p *crashingCluster) cutPower() *liveMember {
+func (p *crashingCluster) cutPower() *membertest.Member {
 	for _, m := range p.members {
-		m.cfg.FS = m.cfg.FS.(*simdisk.FS).Crash(rand.New(rand.NewPCG(1, 2)), simdisk.Loss{})
+		m.Config.FS = m.Config.FS.(*simdisk.FS).Crash(rand.New(rand.NewPCG(1, 2)), simdisk.Loss{})
 	}
 	for _, m := range p.members {
-		mustSucceed(p.t)(nil, m.Close())
+		membertest.MustSucceed(p.T)(nil, m.Close())
 	}
 	return p.restart(0)
 }
 
-func (p *crashingCluster) restart(i int) *liveMember {
-	cfg := p.members[i].cfg
-	cfg.PeerListeners = []net.Listener{p.listenAt(cfg.PeerListeners[0].Addr().String())}
-	return p.open(cfg)
+func (p *crashingCluster) restart(i int) *membertest.Member {
+	cfg := p.members[i].Config
+	cfg.PeerListeners = []net.Listener{p.ListenAt(cfg.PeerListeners[0].Addr().String())}
+	return p.Open(cfg)
 }
 
 func (p *crashingCluster) propose(requests ...*pb.InternalRaftRequest) {
 	for _, req := range requests {
-		mustSucceed(p.t)(nil, p.members[0].Requests.Propose(p.t.Context(), req))
+		membertest.MustSucceed(p.T)(nil, p.members[0].Requests.Propose(p.T.Context(), req))
 	}
 }
 
@@ -79,7 +81,7 @@ var (
 )
 
 // staleVersion returns the version of the key of putKey, as a member without a quorum serves it.
-func staleVersion(ctx context.Context, m *liveMember, who auth.Caller) (int64, error) {
+func staleVersion(ctx context.Context, m *membertest.Member, who auth.Caller) (int64, error) {
 	ctx, cancel := context.WithTimeout(auth.WithCaller(ctx, who), 300*time.Millisecond)
 	defer cancel()
 	resp, err := m.Keys.Range(ctx, &pb.RangeRequest{Key: putKey.Put.Key, Serializable: true})
@@ -105,7 +107,7 @@ func TestSurvivorServesAllButItsUnconfirmedEntries(t *testing.T) {
 		}
 		return nil
 	})
-	mustSucceed(t)(nil, err)
+	membertest.MustSucceed(t)(nil, err)
 	p.restart(1)
 	<-survivor.Ready()
 	if got := survivor.Local.Status().Unconfirmed; got != 0 {
@@ -121,9 +123,9 @@ func TestSurvivorRemembersAuthentication(t *testing.T) {
 	token, err := p.members[0].Requests.Command(auth.Internal(t.Context()), &pb.InternalRaftRequest{
 		Authenticate: &pb.InternalAuthenticateRequest{Name: auth.Root, SimpleToken: "old"},
 	})
-	mustSucceed(t)(token, err)
+	membertest.MustSucceed(t)(token, err)
 	root := auth.Caller{Token: token.(*pb.AuthenticateResponse).Token, HasToken: true}
-	mustSucceed(t)(staleVersion(t.Context(), p.members[0], root))
+	membertest.MustSucceed(t)(staleVersion(t.Context(), p.members[0], root))
 	p.propose(putKey, putKey)
 	survivor := p.cutPower()
 	_, err = staleVersion(t.Context(), survivor, auth.Caller{})
@@ -179,31 +181,31 @@ func TestUnconfirmedUserClosesNothingWithoutAuthentication(t *testing.T) {
 // A member that was down cannot know the age of the tokens that it receives while it catches up.
 func TestReplayedTokenOpensAStreamOnlyIfTheLeaderAcceptsIt(t *testing.T) {
 	t.Parallel()
-	l := &live{t: t}
-	unchanged := func(*Config) {}
-	p := &crashingCluster{l, l.bootstrap(unchanged, unchanged, unchanged)}
+	l := membertest.NewCluster(t)
+	unchanged := func(*member.Config) {}
+	p := &crashingCluster{l, l.Bootstrap(unchanged, unchanged, unchanged)}
 	p.propose(addRoot...)
 	p.propose(enableAuth)
 	<-p.members[2].Ready()
-	p.members[2].stopGracefully(t)
+	p.members[2].StopGracefully(t)
 	login := func(prefix string) auth.Caller {
 		resp, err := p.members[0].Requests.Command(auth.Internal(t.Context()),
 			&pb.InternalRaftRequest{
 				Authenticate: &pb.InternalAuthenticateRequest{Name: auth.Root, SimpleToken: prefix},
 			})
-		mustSucceed(t)(nil, err)
+		membertest.MustSucceed(t)(nil, err)
 		return auth.Caller{Token: resp.(*pb.AuthenticateResponse).Token, HasToken: true}
 	}
 	expired := login(auth.NewTokenPrefix())
 	for _, m := range p.members[:2] {
-		mustSucceed(t)(nil, m.Local.Barrier(t.Context()))
-		m.Auth.ExpireReplayedTokens(uint64(m.store.Position().Index), 0)
+		membertest.MustSucceed(t)(nil, m.Local.Barrier(t.Context()))
+		m.Auth.ExpireReplayedTokens(uint64(m.Store.Position().Index), 0)
 	}
 	valid := login(auth.NewTokenPrefix())
 	started := p.restart(2)
 	<-started.Ready()
 	// A fast leader sends both tokens before Open gets this far.
-	started.awaitReplay()
+	started.AwaitReplay()
 	for who, want := range map[*auth.Caller]error{&expired: auth.ErrInvalidToken, &valid: nil} {
 		stream := started.Auth.NewStreamAccess(auth.WithCaller(t.Context(), *who))
 		if err := stream.Allow((*auth.State).RequireUser); !errors.Is(err, want) {
@@ -233,16 +235,16 @@ func TestFailedReplayFailsClosed(t *testing.T) {
 	p.propose(putKey)
 	p.propose(addRoot...)
 	p.propose(enableAuth, putKey, putKey)
-	mustSucceed(t)(nil, p.members[1].Close())
+	membertest.MustSucceed(t)(nil, p.members[1].Close())
 	m := p.members[0]
-	m.cfg.FS = m.cfg.FS.(*simdisk.FS).Crash(rand.New(rand.NewPCG(1, 2)), simdisk.Loss{})
-	mustSucceed(t)(nil, m.Close())
+	m.Config.FS = m.Config.FS.(*simdisk.FS).Crash(rand.New(rand.NewPCG(1, 2)), simdisk.Loss{})
+	membertest.MustSucceed(t)(nil, m.Close())
 	spoilEntry(t, m, func(data []byte) bool { return bytes.Contains(data, []byte(auth.Root)) })
 
-	cfg := m.cfg
-	cfg.PeerListeners = []net.Listener{p.listenAt(cfg.PeerListeners[0].Addr().String())}
-	s, err := Open(cfg)
-	mustSucceed(t)(s, err)
+	cfg := m.Config
+	cfg.PeerListeners = []net.Listener{p.ListenAt(cfg.PeerListeners[0].Addr().String())}
+	s, err := membertest.Open(cfg)
+	membertest.MustSucceed(t)(s, err)
 	defer s.Close()
 	if s.Err() == nil || s.Local.AuthEnabled() {
 		t.Fatal("the replay has succeeded, so the test proves nothing")
@@ -254,21 +256,22 @@ func TestFailedReplayFailsClosed(t *testing.T) {
 }
 
 // spoilEntry makes the first matching entry of a stopped member undecodable. Its checksum is valid.
-func spoilEntry(t *testing.T, m *liveMember, matches func(data []byte) bool) {
+func spoilEntry(t *testing.T, m *membertest.Member, matches func(data []byte) bool) {
 	log, err := raftlog.Open(raftlog.Options{
-		FS: m.cfg.FS, Dir: datadir.LogPath(m.cfg.FS, m.cfg.DataDir), SegmentSizeBytes: 64 << 10,
-		Identity: raftlog.Identity{Cluster: m.Local.ClusterID(), Member: m.Local.ID()},
+		FS: m.Config.FS, Dir: datadir.LogPath(m.Config.FS, m.Config.DataDir),
+		SegmentSizeBytes: 64 << 10,
+		Identity:         raftlog.Identity{Cluster: m.Local.ClusterID(), Member: m.Local.ID()},
 	})
-	mustSucceed(t)(log, err)
+	membertest.MustSucceed(t)(log, err)
 	first, _ := log.FirstIndex()
 	last, _ := log.LastIndex()
 	entries, err := log.Entries(first, last+1, math.MaxUint64)
-	mustSucceed(t)(entries, err)
+	membertest.MustSucceed(t)(entries, err)
 	at := slices.IndexFunc(entries, func(e *raftpb.Entry) bool { return matches(e.GetData()) })
 	spoiled := proto.CloneOf(entries[at])
 	spoiled.Data = []byte{0xff}
-	mustSucceed(t)(nil, log.Append(raftlog.Batch{
+	membertest.MustSucceed(t)(nil, log.Append(raftlog.Batch{
 		Entries: append([]*raftpb.Entry{spoiled}, entries[at+1:]...), Sync: true,
 	}))
-	mustSucceed(t)(nil, log.Close())
+	membertest.MustSucceed(t)(nil, log.Close())
 }

@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"context"
@@ -16,10 +16,10 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/admission"
 	"github.com/kvorum/kvorum/internal/member/audit"
-	"github.com/kvorum/kvorum/internal/member/request"
-	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 )
 
 var remoteCaller = auth.Caller{Client: auth.NewClient(auth.GRPC, "192.0.2.1:4000", "")}
@@ -27,9 +27,7 @@ var remoteCaller = auth.Caller{Client: auth.NewClient(auth.GRPC, "192.0.2.1:4000
 // TestThrottledClientKeepsEssentials exhausts a rate limit with one large write, which takes a
 // minute to pay for.
 func TestThrottledClientKeepsEssentials(t *testing.T) {
-	s, fake := newTestServer(t)
-	s.cfg.Fairness.DefaultLimit = 1
-	s.reconfigure(t, fake, testMember)
+	s, _ := membertest.OpenFake(t, func(c *member.Config) { c.Fairness.DefaultLimit = 1 })
 	ctx := auth.WithCaller(t.Context(), remoteCaller)
 	put := &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)}
 	if _, err := s.Keys.Put(ctx, put); err != nil {
@@ -53,7 +51,7 @@ func TestThrottledClientKeepsEssentials(t *testing.T) {
 			canceled, cancel := context.WithCancel(ctx)
 			cancel()
 			r.Resume(canceled)
-			if _, err := finishNow(r, nil); !errors.Is(err, admission.ErrThrottled) {
+			if _, err := membertest.FinishNow(r, nil); !errors.Is(err, admission.ErrThrottled) {
 				t.Errorf("%T: %v", c.req, err)
 			}
 		}
@@ -69,11 +67,11 @@ type fullDisk struct{}
 func (fullDisk) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
 
 func TestFailingAuditLogRejectsAuditedRequests(t *testing.T) {
-	s, fake := newTestServer(t)
-	s.cfg.Audit = &audit.Config{Stream: fullDisk{}, Reject: true, ReadPrefixes: []string{"a"}}
 	synctest.Test(t, func(t *testing.T) {
 		ctx := auth.WithCaller(t.Context(), remoteCaller)
-		s.reconfigure(t, fake, testMember)
+		s, _ := membertest.OpenFake(t, func(c *member.Config) {
+			c.Audit = &audit.Config{Stream: fullDisk{}, Reject: true, ReadPrefixes: []string{"a"}}
+		})
 		synctest.Wait()
 		defer s.Auth.Audit.Close()
 		_, put := s.Keys.Put(ctx, &pb.PutRequest{Key: []byte("k")})
@@ -94,10 +92,10 @@ func TestFailingAuditLogRejectsAuditedRequests(t *testing.T) {
 
 func TestStatusReportsFailingAuditLog(t *testing.T) {
 	for _, reject := range []bool{false, true} {
-		s, fake := newTestServer(t)
-		s.cfg.Audit = &audit.Config{Stream: fullDisk{}, Reject: reject}
 		synctest.Test(t, func(t *testing.T) {
-			s.reconfigure(t, fake, testMember)
+			s, _ := membertest.OpenFake(t, func(c *member.Config) {
+				c.Audit = &audit.Config{Stream: fullDisk{}, Reject: reject}
+			})
 			synctest.Wait()
 			defer s.Auth.Audit.Close()
 			resp, err := s.Monitor.Status(t.Context(), nil)
@@ -115,31 +113,19 @@ func TestStatusReportsFailingAuditLog(t *testing.T) {
 }
 
 func TestRateLimitOfUnknownUserIsLogged(t *testing.T) {
-	s, _ := newTestServer(t)
+	var log strings.Builder
+	s, _ := membertest.OpenFake(t, func(c *member.Config) {
+		c.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		c.Fairness.Limits = map[string]float64{"batch": 5, "bacth": 5, auth.Root: 0}
+	})
 	if _, err := s.Accounts.UserAdd(t.Context(), &pb.AuthUserAddRequest{
 		Name: "batch", Options: &authpb.UserAddOptions{NoPassword: true},
 	}); err != nil {
 		t.Fatal(err)
 	}
-	var log strings.Builder
-	s.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
-	s.cfg.Fairness.Limits = map[string]float64{"batch": 5, "bacth": 5, auth.Root: 0}
-	s.warnOfUnknownLimitedUsers()
+	log.Reset()
+	s.WarnOfUnknownLimitedUsers()
 	if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, "user=bacth") {
 		t.Errorf("got %q, want one warning about bacth", got)
-	}
-}
-
-func TestAuditOutcomes(t *testing.T) {
-	for err, want := range map[error]audit.Outcome{
-		request.ErrResponseOmitted:                                 audit.OK,
-		auth.ErrPermissionDenied:                                   audit.Denied,
-		admission.ErrThrottled:                                     audit.Failed,
-		fmt.Errorf("%w: %w", replica.ErrNotSent, context.Canceled): audit.Failed,
-		fmt.Errorf("%w: %w", replica.ErrUnknown, context.Canceled): audit.Unknown,
-	} {
-		if got := (auditedMember{}).Outcome(audit.Write, err); got != want {
-			t.Errorf("%v: got %s, want %s", err, got, want)
-		}
 	}
 }

@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"errors"
@@ -6,14 +6,16 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 )
 
 // TestNoBootstrapBesideAnUnfinishedImport starts a member on what a killed import leaves behind.
 func TestNoBootstrapBesideAnUnfinishedImport(t *testing.T) {
 	fs := vfs.NewMem()
 	err := datadir.Make(fs, "data", func(*datadir.Dir) error {
-		s, err := Open(Config{DataDir: "data/", FS: fs})
+		s, err := membertest.Open(member.Config{DataDir: "data/", FS: fs})
 		if err == nil {
 			return errors.Join(errors.New("an empty cluster has started"), s.Close())
 		} else if !errors.Is(err, datadir.ErrForeign) {

@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"encoding/json"
@@ -14,26 +14,14 @@ import (
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/member/peerrpc"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/replica"
-	"github.com/kvorum/kvorum/replica/group"
-	"github.com/kvorum/kvorum/replica/transport"
 )
 
-// noPeers is a transport without connections.
-type noPeers struct{ transport.Transport }
-
-func (noPeers) PeerStatus(group.MemberID) transport.PeerStatus { return transport.PeerStatus{} }
-
-func newViewServer(t *testing.T) *Server {
-	s, _ := newTestServer(t)
-	s.Local.Transport = noPeers{}
-	return s
-}
-
 func TestViewHasAllMembers(t *testing.T) {
-	s := newViewServer(t)
+	s, _ := membertest.OpenFake(t)
 	for range 3 {
-		s.mustPut(t, "key", "value")
+		s.MustPut(t, "key", "value")
 	}
 	if _, err := s.Maintenance.Alarm(t.Context(), &pb.AlarmRequest{
 		Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE, MemberID: 0xb,
@@ -41,7 +29,7 @@ func TestViewHasAllMembers(t *testing.T) {
 		t.Fatal(err)
 	}
 	other := monitor.MemberView{ID: "b", Name: "b", Role: "follower", Committed: 5, Applied: 2}
-	s.Local.Peers = fakePeers{answer: func(method string, reply any) error {
+	s.Local.Peers = membertest.Peers{Respond: func(method string, reply any) error {
 		if method != "/kvorum.server.v1.View/Member" {
 			return errors.New(method)
 		}
@@ -50,7 +38,7 @@ func TestViewHasAllMembers(t *testing.T) {
 		return err
 	}}
 	v := s.Monitor.View(t.Context())
-	if v.ClusterID != "c" || v.Leader != "a" || v.Term != uint64(testTerm) ||
+	if v.ClusterID != "c" || v.Leader != "a" || v.Term != uint64(membertest.FakeTerm) ||
 		v.Version != "not_decided" || len(v.Alarms) != 1 ||
 		v.Alarms[0] != (monitor.AlarmView{Member: "b", Alarm: "NOSPACE"}) {
 		t.Errorf("the cluster: %+v", v)
@@ -69,7 +57,7 @@ func TestViewHasAllMembers(t *testing.T) {
 		b.PeerURLs[0] != "http://h:2" || !strings.Contains(b.Error, "correct the peer URLs") {
 		t.Errorf("another member at its address: %+v", b)
 	}
-	s.Local.Peers = fakePeers{answer: func(string, any) error { return errors.New("away") }}
+	s.Local.Peers = membertest.Peers{Respond: func(string, any) error { return errors.New("away") }}
 	if b := s.Monitor.View(t.Context()).Members[1]; b.Role != monitor.RoleUnknown ||
 		!strings.Contains(b.Error, "away") || b.Lag != 0 {
 		t.Errorf("an unreachable member: %+v", b)
@@ -77,8 +65,8 @@ func TestViewHasAllMembers(t *testing.T) {
 }
 
 func TestViewMarksAnUnreachableLearner(t *testing.T) {
-	s := newViewServer(t)
-	s.Local.Peers = fakePeers{answer: func(string, any) error { return errors.New("away") }}
+	s, _ := membertest.OpenFake(t)
+	s.Local.Peers = membertest.Peers{Respond: func(string, any) error { return errors.New("away") }}
 	if _, err := s.Cluster.MemberAdd(t.Context(), &pb.MemberAddRequest{
 		PeerURLs: []string{"http://h:3"}, IsLearner: true,
 	}); err != nil {
@@ -100,9 +88,9 @@ func TestViewMarksAnUnreachableLearner(t *testing.T) {
 
 // TestViewIsBounded checks that a member's view is well below the size that its peers accept.
 func TestViewIsBounded(t *testing.T) {
-	s := newViewServer(t)
+	s, _ := membertest.OpenFake(t)
 	peer, b := new(loopback), new(wrapperspb.BytesValue)
-	s.registerPeerServices(peer)
+	s.RegisterPeerServices(peer)
 	err := peer.Invoke(t.Context(), "/"+peerrpc.ViewService+"/Member", wrapperspb.Bool(false), b)
 	if err != nil || len(b.Value) > 8<<10 {
 		t.Errorf("%d bytes, %v", len(b.Value), err)
@@ -115,18 +103,18 @@ func TestViewIsBounded(t *testing.T) {
 
 func TestRatesAreSampled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, m := newTestServer(t)
-		s.Monitor.Meter.Start(s.tasks)
+		s, m := membertest.OpenFake(t)
+		s.Monitor.Meter.Start(s.Supervisor())
 		synctest.Wait()
 		for range 10 {
-			s.mustPut(t, "key", "value")
+			s.MustPut(t, "key", "value")
 		}
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		if got := s.Monitor.Meter.Rates(); got.Puts != 5 || got.Applied != 5 ||
-			m.role != replica.Leader {
+			m.Role != replica.Leader {
 			t.Errorf("10 puts in two seconds: %+v", got)
 		}
-		_ = s.tasks.Stop(m.Close)
+		_ = s.Supervisor().Stop(m.Close)
 	})
 }

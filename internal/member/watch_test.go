@@ -1,4 +1,4 @@
-package member
+package member_test
 
 import (
 	"context"
@@ -9,12 +9,13 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/member/local"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 // changing is a member whose leader changes.
 type changing struct {
-	fakeMember
+	membertest.Engine
 	mu   sync.Mutex
 	next chan struct{}
 }
@@ -22,13 +23,13 @@ type changing struct {
 func (m *changing) LeaderChanged() (group.MemberID, <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.leader, m.next
+	return m.Leader, m.next
 }
 
 func (m *changing) lead(id group.MemberID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.leader = id
+	m.Leader = id
 	close(m.next)
 	m.next = make(chan struct{})
 }
@@ -37,7 +38,7 @@ func (m *changing) lead(id group.MemberID) {
 // election timeouts without a leader, regardless of failed elections.
 func TestAwaitLeaderless(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := &changing{fakeMember: fakeMember{leader: 1}, next: make(chan struct{})}
+		m := &changing{Engine: membertest.Engine{Leader: 1}, next: make(chan struct{})}
 		s := local.New(local.Config{ElectionTimeout: time.Second})
 		s.Engine = m
 		began := time.Now()

@@ -1,4 +1,4 @@
-package member
+package backup
 
 import (
 	"context"
@@ -19,18 +19,28 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
+// attachBackup is the member.Feature of these tests.
+func attachBackup(a *member.Assembly) error {
+	Attach(a)
+	return nil
+}
+
+func archiverOf(s *membertest.Member) *Archiver { return s.Monitor.Backup.(*Archiver) }
+
 // openArchived opens a member that writes an archive.
-func openArchived(t *testing.T, fs vfs.FS, to archive.Store) *Server {
+func openArchived(t *testing.T, fs vfs.FS, to archive.Store) *membertest.Member {
 	t.Helper()
-	cfg := importConfig(fs)
+	cfg := membertest.SoleConfig(fs)
 	cfg.Archive = &archive.Config{Store: to, Interval: time.Millisecond, BaseLogBytes: 4 << 10}
-	s, err := Open(cfg)
+	s, err := membertest.Open(cfg, attachBackup)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +48,7 @@ func openArchived(t *testing.T, fs vfs.FS, to archive.Store) *Server {
 }
 
 // writeAtOnce writes from several goroutines, so that entries hold multiple requests.
-func writeAtOnce(t *testing.T, s *Server, seed uint64) {
+func writeAtOnce(t *testing.T, s *membertest.Member, seed uint64) {
 	t.Helper()
 	var writing sync.WaitGroup
 	for client := range uint64(8) {
@@ -85,13 +95,13 @@ func TestEveryRevisionIsRestored(t *testing.T) {
 	}
 	fs := vfs.NewMem()
 	s := openArchived(t, fs, to)
-	if err := s.Archiver.Wait(t.Context(), 1); err != nil {
+	if err := archiverOf(s).Wait(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
 	for seed := range uint64(3) {
 		writeAtOnce(t, s, seed)
 		if seed == 1 { // otherwise the next start uploads the rest
-			if err := s.Archiver.Wait(t.Context(), s.Local.Engine.Status().Applied); err != nil {
+			if err := archiverOf(s).Wait(t.Context(), s.Local.Engine.Status().Applied); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -101,24 +111,24 @@ func TestEveryRevisionIsRestored(t *testing.T) {
 		s = openArchived(t, fs, to)
 	}
 	defer s.Close()
-	if err := s.Archiver.Wait(t.Context(), s.Local.Engine.Status().Applied); err != nil {
+	if err := archiverOf(s).Wait(t.Context(), s.Local.Engine.Status().Applied); err != nil {
 		t.Fatal(err)
 	}
 	if problems, err := archive.Verify(t.Context(), to, nil); err != nil || len(problems) > 0 {
 		t.Fatalf("%v, %v", problems, err)
 	}
 	rng := rand.New(rand.NewPCG(1, 2))
-	last := s.store.Revision()
+	last := s.Store.Revision()
 	for range 12 {
 		checkRestored(t, s, to, 2+rng.Int64N(last-1))
 	}
 	checkRestored(t, s, to, last)
 }
 
-func checkRestored(t *testing.T, s *Server, from archive.Store, revision int64) {
+func checkRestored(t *testing.T, s *membertest.Member, from archive.Store, revision int64) {
 	t.Helper()
-	cfg := importConfig(vfs.NewMem())
-	result, err := restoreArchive(t.Context(), cfg, from,
+	cfg := membertest.SoleConfig(vfs.NewMem())
+	result, err := membertest.RestoreArchive(t.Context(), cfg, from,
 		archive.Point{Label: uint64(revision)}, true)
 	if err != nil || result.NextRevision != revision {
 		t.Fatalf("revision %d: %+v, %v", revision, result, err)
@@ -132,12 +142,12 @@ func checkRestored(t *testing.T, s *Server, from archive.Store, revision int64) 
 	defer got.Close()
 	all := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: revision}
 	have, err1 := got.Range(t.Context(), all)
-	want, err2 := s.store.Range(t.Context(), all)
+	want, err2 := s.Store.Range(t.Context(), all)
 	if err1 != nil || err2 != nil || fmt.Sprint(have.Kvs) != fmt.Sprint(want.Kvs) {
 		t.Errorf("revision %d: %v, %v; want %v, %v", revision, have, err1, want, err2)
 	}
 	hash1, err1 := got.HashAt(t.Context(), revision, mvcc.HashRetained)
-	hash2, err2 := s.store.HashAt(t.Context(), revision, mvcc.HashRetained)
+	hash2, err2 := s.Store.HashAt(t.Context(), revision, mvcc.HashRetained)
 	if err1 != nil || err2 != nil || hash1.Hash != hash2.Hash {
 		t.Errorf("revision %d: hash %x, %v; want %x, %v", revision, hash1.Hash, err1, hash2.Hash,
 			err2)
@@ -149,8 +159,8 @@ func checkRestored(t *testing.T, s *Server, from archive.Store, revision int64) 
 // memory.
 func checkRaised(t *testing.T, from archive.Store, revision int64, want string) {
 	t.Helper()
-	cfg := importConfig(vfs.NewMem())
-	result, err := restoreArchive(t.Context(), cfg, from,
+	cfg := membertest.SoleConfig(vfs.NewMem())
+	result, err := membertest.RestoreArchive(t.Context(), cfg, from,
 		archive.Point{Label: uint64(revision)}, false)
 	if err != nil {
 		t.Fatalf("revision %d: %v", revision, err)
@@ -170,8 +180,8 @@ func checkRaised(t *testing.T, from archive.Store, revision int64, want string) 
 }
 
 // waitTried blocks until the status includes the result of a restore test.
-func (s *Server) waitTried(ctx context.Context) error {
-	for s.Archiver.Status().Tried == (archive.Tried{}) {
+func waitTried(ctx context.Context, s *membertest.Member) error {
+	for archiverOf(s).Status().Tried == (archive.Tried{}) {
 		if !wait.For(ctx, time.Millisecond) {
 			return context.Cause(ctx)
 		}
@@ -188,8 +198,8 @@ func TestRestoreTestRuns(t *testing.T) {
 	}
 	s := openArchived(t, vfs.NewMem(), to)
 	defer s.Close()
-	s.mustPut(t, "a", "1")
-	if err := s.waitTried(t.Context()); err != nil {
+	s.MustPut(t, "a", "1")
+	if err := waitTried(t.Context(), s); err != nil {
 		t.Fatal(err)
 	}
 	resp, err := s.Monitor.Status(t.Context(), &pb.StatusRequest{})
@@ -223,22 +233,22 @@ func TestCompactionDuringRestoreTest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	opened := make(chan *Server, 1)
+	opened := make(chan *membertest.Member, 1)
 	slow := &compactingStore{Directory: to, what: "/whole", reading: func() {
 		s := <-opened
-		s.mustPut(t, "a", "2")
+		s.MustPut(t, "a", "2")
 		if _, err := s.Keys.Compact(t.Context(), &pb.CompactionRequest{Revision: 3}); err != nil {
 			t.Error(err)
 		}
 	}}
 	s := openArchived(t, vfs.NewMem(), slow)
 	defer s.Close()
-	s.mustPut(t, "a", "1")
+	s.MustPut(t, "a", "1")
 	opened <- s
-	if err := s.waitTried(t.Context()); err != nil {
+	if err := waitTried(t.Context(), s); err != nil {
 		t.Fatal(err)
 	}
-	if got := s.Archiver.Status(); got.Problem != "" || got.Tried.On.IsZero() {
+	if got := archiverOf(s).Status(); got.Problem != "" || got.Tried.On.IsZero() {
 		t.Errorf("%+v", got)
 	}
 }
@@ -254,7 +264,7 @@ func TestFailedRestoreTestRepairsTheArchive(t *testing.T) {
 	}
 	fs := vfs.NewMem()
 	s := openArchived(t, fs, to)
-	err = errors.Join(s.waitTried(ctx), s.Close(), to.Remove(ctx, "tried"))
+	err = errors.Join(waitTried(ctx, s), s.Close(), to.Remove(ctx, "tried"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -274,11 +284,11 @@ func TestFailedRestoreTestRepairsTheArchive(t *testing.T) {
 	for {
 		tried, err := archive.ReadTried(ctx, to)
 		if err == nil && !tried.On.IsZero() && tried.Problem == "" &&
-			s.Archiver.Status().Problem == "" {
+			archiverOf(s).Status().Problem == "" {
 			return
 		}
 		if <-poll.C; ctx.Err() != nil {
-			t.Fatalf("no restore test has passed: %+v, %v, %+v", tried, err, s.Archiver.Status())
+			t.Fatalf("no restore test has passed: %+v, %v, %+v", tried, err, archiverOf(s).Status())
 		}
 	}
 }
@@ -287,8 +297,8 @@ func TestFailedRestoreTestRepairsTheArchive(t *testing.T) {
 // test.
 func TestScratchIsRemoved(t *testing.T) {
 	fs := vfs.NewMem()
-	cfg := importConfig(fs)
-	s, err := Open(cfg)
+	cfg := membertest.SoleConfig(fs)
+	s, err := membertest.Open(cfg, attachBackup)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -299,7 +309,7 @@ func TestScratchIsRemoved(t *testing.T) {
 	if err := fs.MkdirAll(left, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if s, err = Open(cfg); err != nil {
+	if s, err = membertest.Open(cfg, attachBackup); err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
@@ -380,20 +390,20 @@ func TestScratchThatFails(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg := importConfig(&breaking{FS: vfs.NewMem()})
+	cfg := membertest.SoleConfig(&breaking{FS: vfs.NewMem()})
 	cfg.Archive = &archive.Config{Store: to, Interval: time.Millisecond}
 	cfg.Tuning.ArchiveTryInterval = time.Millisecond
-	s, err := Open(cfg)
+	s, err := membertest.Open(cfg, attachBackup)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	s.mustPut(t, "a", "1")
+	s.MustPut(t, "a", "1")
 	poll := time.NewTicker(time.Millisecond)
 	defer poll.Stop()
 	failed := make(map[string]bool)
-	for s.Archiver.Status().Tried.On.IsZero() {
-		if problem := s.Archiver.Status().Problem; problem != "" && !failed[problem] {
+	for archiverOf(s).Status().Tried.On.IsZero() {
+		if problem := archiverOf(s).Status().Problem; problem != "" && !failed[problem] {
 			failed[problem] = true
 			if !strings.Contains(problem, "no space left") {
 				t.Errorf("archive problem is %q", problem)
@@ -404,7 +414,7 @@ func TestScratchThatFails(t *testing.T) {
 	if len(failed) < 5 {
 		t.Errorf("only %v", failed)
 	}
-	s.mustPut(t, "a", "2")
+	s.MustPut(t, "a", "2")
 }
 
 func TestRestoreTestRunsOnceThereIsSpace(t *testing.T) {
@@ -415,8 +425,8 @@ func TestRestoreTestRunsOnceThereIsSpace(t *testing.T) {
 	fs := vfs.NewMem()
 	for i, disk := range []vfs.FS{&breaking{FS: fs, avail: 100 << 10}, fs} {
 		s, full := openArchived(t, disk, to), i == 0
-		err := s.waitTried(t.Context())
-		got := s.Archiver.Status()
+		err := waitTried(t.Context(), s)
+		got := archiverOf(s).Status()
 		if err = errors.Join(err, s.Close()); err != nil || got.Tried.On.IsZero() != full ||
 			strings.Contains(got.Problem, "not enough disk space") != full {
 			t.Errorf("full disk: %v; got %+v and %v", full, got, err)
@@ -434,10 +444,10 @@ func TestFailedRestoreTestIsRecorded(t *testing.T) {
 	fs := vfs.NewMem()
 	s := openArchived(t, &breaking{FS: fs}, to)
 	for range 2 { // the second start has a working disk
-		if err := s.waitTried(t.Context()); err != nil {
+		if err := waitTried(t.Context(), s); err != nil {
 			t.Fatal(err)
 		}
-		if got := s.Archiver.Status(); !strings.Contains(got.Problem, "no space left") ||
+		if got := archiverOf(s).Status(); !strings.Contains(got.Problem, "no space left") ||
 			!got.Tried.On.IsZero() || got.Untried.IsZero() {
 			t.Errorf("%+v", got)
 		}
@@ -457,10 +467,10 @@ func TestFailedRestoreTestIsRecorded(t *testing.T) {
 	}
 	s = openArchived(t, fs, to)
 	defer s.Close()
-	if err := s.waitTried(t.Context()); err != nil {
+	if err := waitTried(t.Context(), s); err != nil {
 		t.Fatal(err)
 	}
-	if got := s.Archiver.Status(); !got.Tried.On.IsZero() {
+	if got := archiverOf(s).Status(); !got.Tried.On.IsZero() {
 		t.Errorf("%+v", got)
 	}
 }
@@ -473,10 +483,10 @@ func TestNewClusterLeavesTheArchive(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := openArchived(t, vfs.NewMem(), to)
-	s.mustPut(t, "a", "1")
+	s.MustPut(t, "a", "1")
 	poll := time.NewTicker(time.Millisecond)
 	defer poll.Stop()
-	for s.Archiver.Status().Latest().Label < 2 { // wait for a restorable state
+	for archiverOf(s).Status().Latest().Label < 2 { // wait for a restorable state
 		<-poll.C
 	}
 	if err := s.Close(); err != nil {
@@ -484,26 +494,26 @@ func TestNewClusterLeavesTheArchive(t *testing.T) {
 	}
 	s = openArchived(t, vfs.NewMem(), to)
 	defer s.Close()
-	for s.Archiver.Status().Problem == "" {
+	for archiverOf(s).Status().Problem == "" {
 		<-poll.C
 	}
-	s.mustPut(t, "b", "2")
-	if got := s.Archiver.Status(); !strings.Contains(got.Problem, "restore each with --from "+
+	s.MustPut(t, "b", "2")
+	if got := archiverOf(s).Status(); !strings.Contains(got.Problem, "restore each with --from "+
 		to.String()) ||
 		!got.Latest().Time.IsZero() {
 		t.Errorf("%+v", got)
 	}
-	cfg := importConfig(vfs.NewMem())
-	result, err := restoreArchive(t.Context(), cfg, to, archive.Point{}, false)
+	cfg := membertest.SoleConfig(vfs.NewMem())
+	result, err := membertest.RestoreArchive(t.Context(), cfg, to, archive.Point{}, false)
 	if err != nil || result.Contents.Keys != 1 || result.Revision != 2 {
 		t.Fatalf("restored %+v, %v", result, err)
 	}
-	restored, err := Open(cfg)
+	restored, err := membertest.Open(cfg, attachBackup)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer restored.Close()
-	if !restored.mayContinueArchive(result.At) || s.mayContinueArchive(result.At) {
+	if !mayContinue(restored.Assembly, result.At) || mayContinue(s.Assembly, result.At) {
 		t.Error("only the restored cluster may continue the archive")
 	}
 }
@@ -512,11 +522,13 @@ func TestNewClusterLeavesTheArchive(t *testing.T) {
 // after the first leader's removal, although that leader starts before they publish their disks.
 func TestArchiveOutlastsTheFirstLeadersDisk(t *testing.T) {
 	to, err := archive.OpenDirectory(t.TempDir(), false)
-	mustSucceed(t)(nil, err)
-	archived := func(cfg *Config) { cfg.Archive = &archive.Config{Store: to, Interval: time.Hour} }
-	(&live{t: t}).bootstrap(archived, archived, archived)
+	membertest.MustSucceed(t)(nil, err)
+	archived := func(cfg *member.Config) {
+		cfg.Archive = &archive.Config{Store: to, Interval: time.Hour}
+	}
+	membertest.NewCluster(t, attachBackup).Bootstrap(archived, archived, archived)
 	var signs []string
-	waitFor(t, "the first run", func() bool {
+	membertest.WaitFor(t, "the first run", func() bool {
 		if c, err := archive.Load(t.Context(), to); err == nil && len(c.Histories) > 0 {
 			signs = c.Histories[0].Signs()
 		}
@@ -535,30 +547,31 @@ func TestRestoredClusterContinues(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := openArchived(t, vfs.NewMem(), to)
-	s.mustPut(t, "a", "1")
-	s.mustPut(t, "a", "2")
-	if err := s.Archiver.Wait(t.Context(), s.Local.Engine.Status().Applied); err != nil {
+	s.MustPut(t, "a", "1")
+	s.MustPut(t, "a", "2")
+	if err := archiverOf(s).Wait(t.Context(), s.Local.Engine.Status().Applied); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	cfg := importConfig(vfs.NewMem())
-	if _, err := restoreArchive(t.Context(), cfg, to, archive.Point{}, false); err != nil {
+	cfg := membertest.SoleConfig(vfs.NewMem())
+	_, err = membertest.RestoreArchive(t.Context(), cfg, to, archive.Point{}, false)
+	if err != nil {
 		t.Fatal(err)
 	}
-	s, err = Open(cfg)
+	s, err = membertest.Open(cfg, attachBackup)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	if got := s.store.Revision(); got != 3+restore.RevisionBump {
+	if got := s.Store.Revision(); got != 3+restore.RevisionBump {
 		t.Errorf("starts at revision %d", got)
 	}
-	if _, err := s.store.HashAt(t.Context(), 3, mvcc.HashRetained); err == nil {
+	if _, err := s.Store.HashAt(t.Context(), 3, mvcc.HashRetained); err == nil {
 		t.Error("an old revision can be read")
 	}
-	s.mustPut(t, "b", "1")
+	s.MustPut(t, "b", "1")
 	got, err := s.Keys.Range(t.Context(), &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("c")})
 	if err != nil || len(got.Kvs) != 2 || string(got.Kvs[0].Value) != "2" ||
 		got.Kvs[0].ModRevision != 3 || got.Kvs[1].ModRevision != 4+restore.RevisionBump {
@@ -589,20 +602,20 @@ func TestRestoreIsAtomic(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := openArchived(t, vfs.NewMem(), to)
-	if err := s.Archiver.Wait(t.Context(), 1); err != nil {
+	if err := archiverOf(s).Wait(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
-	s.mustPut(t, "a", "1")
+	s.MustPut(t, "a", "1")
 	// Close waits for the upload only for archiveFlushTimeout.
-	err = errors.Join(s.Archiver.Wait(t.Context(), s.Local.Engine.Status().Applied), s.Close())
+	err = errors.Join(archiverOf(s).Wait(t.Context(), s.Local.Engine.Status().Applied), s.Close())
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg := importConfig(vfs.NewMem())
+	cfg := membertest.SoleConfig(vfs.NewMem())
 	for n := int64(0); ; n++ {
 		from := &failingStore{Store: to}
 		from.left.Store(n)
-		_, err := restoreArchive(t.Context(), cfg, from, archive.Point{}, false)
+		_, err := membertest.RestoreArchive(t.Context(), cfg, from, archive.Point{}, false)
 		if err == nil {
 			if n < 4 {
 				t.Errorf("restore succeeded after only %d reads", n)
@@ -613,7 +626,7 @@ func TestRestoreIsAtomic(t *testing.T) {
 			t.Fatalf("after %d objects: %v", n, err)
 		}
 	}
-	if s, err = Open(cfg); err != nil {
+	if s, err = membertest.Open(cfg, attachBackup); err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()

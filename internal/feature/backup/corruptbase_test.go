@@ -1,4 +1,4 @@
-package member
+package backup
 
 import (
 	"os"
@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -23,23 +24,24 @@ func TestRestoreWithCorruptBaseSnapshot(t *testing.T) {
 	}
 	fs := vfs.NewMem()
 	s := openArchived(t, fs, to)
-	if err := s.Archiver.Wait(t.Context(), 1); err != nil {
+	if err := archiverOf(s).Wait(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
-	first := s.Archiver.Status().Base
+	first := archiverOf(s).Status().Base
 	writeAtOnce(t, s, 1)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
 	s = openArchived(t, fs, to)
-	for s.Archiver.Status().Base.Index <= first.Index { // write until a new base snapshot is taken
-		s.mustPut(t, "more", "1")
+	// Write until a new base snapshot is taken.
+	for archiverOf(s).Status().Base.Index <= first.Index {
+		s.MustPut(t, "more", "1")
 	}
-	s.mustPut(t, "last", "1")
-	if err := s.Archiver.Wait(t.Context(), s.Local.Engine.Status().Applied); err != nil {
+	s.MustPut(t, "last", "1")
+	if err := archiverOf(s).Wait(t.Context(), s.Local.Engine.Status().Applied); err != nil {
 		t.Fatal(err)
 	}
-	revision, keys := s.store.Revision(), s.store.Keys()
+	revision, keys := s.Store.Revision(), s.Store.Keys()
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -52,8 +54,8 @@ func TestRestoreWithCorruptBaseSnapshot(t *testing.T) {
 		if err := os.WriteFile(parts[left], damaged, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		cfg := importConfig(vfs.NewMem())
-		result, err := restoreArchive(t.Context(), cfg, to, archive.Point{}, false)
+		cfg := membertest.SoleConfig(vfs.NewMem())
+		result, err := membertest.RestoreArchive(t.Context(), cfg, to, archive.Point{}, false)
 		if left == 0 {
 			if err == nil {
 				t.Errorf("restored %+v without a valid base snapshot", result)
@@ -68,7 +70,7 @@ func TestRestoreWithCorruptBaseSnapshot(t *testing.T) {
 		if !slices.Equal(changed, []string{"last", "passed"}) {
 			t.Errorf("the changes from revision %d on: %q", revision, changed)
 		}
-		if restored, err := Open(cfg); err != nil {
+		if restored, err := membertest.Open(cfg, attachBackup); err != nil {
 			t.Error(err)
 		} else if err := restored.Close(); err != nil {
 			t.Error(err)

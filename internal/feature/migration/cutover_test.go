@@ -1,4 +1,4 @@
-package member
+package migration_test
 
 import (
 	"context"
@@ -14,13 +14,14 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/member/request"
 	"github.com/kvorum/kvorum/internal/raft/engine"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 // stalledFollower completes no request until cutOver.
 type stalledFollower struct {
-	*fakeMember
+	*membertest.Engine
 	// outcomes holds the error with which the put of each key ends.
 	outcomes map[string]error
 	pending  []func()
@@ -50,18 +51,20 @@ func (f *stalledFollower) Err() error                                { return f.
 func (f *stalledFollower) ProposeChange(context.Context, *raftpb.ConfChange) error { return f.err }
 
 func (f *stalledFollower) cutOver() {
-	f.err, f.leader = migration.ErrCutOver, 0
+	f.err, f.Leader = migration.ErrCutOver, 0
 	for _, end := range f.pending {
 		end()
 	}
-	close(f.done)
+	close(f.Stopped)
 }
 
 func TestCutoverResolvesRequestsInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, native := newTestServer(t)
+		s, native := membertest.OpenFake(t)
 		f := &stalledFollower{
-			fakeMember: &fakeMember{store: native.store, leader: 0xb, done: make(chan struct{})},
+			Engine: &membertest.Engine{
+				Store: native.Store, Leader: 0xb, Stopped: make(chan struct{}),
+			},
 			outcomes: map[string]error{
 				"not applied": migration.ErrCutOver, "maybe applied": replica.ErrUnknown,
 			},
@@ -95,7 +98,7 @@ func TestCutoverResolvesRequestsInFlight(t *testing.T) {
 			t.Error("a request that was canceled during the cutover is not reported as unsent")
 		}
 		for _, r := range requests {
-			if _, err := finishNow(r, nil); !errors.Is(err, errUnfinished) {
+			if _, err := membertest.FinishNow(r, nil); !errors.Is(err, membertest.ErrUnfinished) {
 				t.Errorf("before the replica has opened: %v", err)
 			}
 		}
@@ -107,7 +110,7 @@ func TestCutoverResolvesRequestsInFlight(t *testing.T) {
 		close(opened)
 		<-changed
 		synctest.Wait()
-		if native.leader = 0; !s.Local.HasLeader() {
+		if native.Leader = 0; !s.Local.HasLeader() {
 			t.Error("requests that require a leader fail before the first election")
 		}
 		for i, r := range requests {
@@ -122,9 +125,9 @@ func TestCutoverResolvesRequestsInFlight(t *testing.T) {
 		if _, err := s.Requests.Wait(t.Context(), unknown); !errors.Is(err, replica.ErrUnknown) {
 			t.Errorf("a request that may have been applied: %v", err)
 		}
-		if native.proposed != 2 || native.reads != 2 || s.store.Keys() != 2 {
+		if native.Proposed != 2 || native.Reads != 2 || s.Store.Keys() != 2 {
 			t.Errorf("the replica got %d writes and %d read barriers, want 2 of each",
-				native.proposed, native.reads)
+				native.Proposed, native.Reads)
 		}
 	})
 }

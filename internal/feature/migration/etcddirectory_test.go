@@ -1,9 +1,10 @@
-package member
+package migration_test
 
 import (
 	"context"
 	"errors"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,18 +17,34 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
+
+// openMember opens a member as package node does, with the migration as its only feature.
+func openMember(cfg member.Config) (s *membertest.Member, err error) {
+	cfg.FollowsEtcd, err = migration.PrepareDataDir(cfg, migration.Memory{})
+	if err != nil {
+		return nil, err
+	}
+	return membertest.Open(cfg, migration.Attach)
+}
+
+// openServing opens a member whose directory is not etcd's, and waits until it is ready.
+func openServing(t *testing.T, cfg member.Config) *membertest.Member {
+	t.Helper()
+	return membertest.OpenReady(t, cfg, migration.Attach)
+}
 
 // etcdDir returns the data directory of a real etcd member named a. Its WAL ends at entry 58
 // (revision 17) and its database at entry 10 (revision 5). late is its final database.
 func etcdDir(t *testing.T) (content map[string][]byte, late []byte) {
 	t.Helper()
-	from := filepath.Join("..", "migration", "etcddir", "testdata", "3.7.3")
+	from := filepath.Join("etcddir", "testdata", "3.7.3")
 	content = make(map[string][]byte)
-	for path, b := range files(t, vfs.Default, from, make(map[string][]byte)) {
+	for path, b := range membertest.ReadFiles(t, vfs.Default, from, make(map[string][]byte)) {
 		name, err := filepath.Rel(from, path)
 		if err != nil {
 			t.Fatal(err)
@@ -41,27 +58,27 @@ func etcdDir(t *testing.T) (content map[string][]byte, late []byte) {
 	return content, late
 }
 
-var smallLog = replica.Limits{SegmentBytes: 64 << 10}
-
-func migrationConfig(fs vfs.FS) Config {
-	return Config{
+func migrationConfig(fs vfs.FS) member.Config {
+	return member.Config{
 		Name: "a", DataDir: "d", FS: fs, Rules: membership.Rules{MaxLearners: 1},
-		InitialCluster: map[string][]string{"a": {"http://127.0.0.1:22001"}}, Limits: smallLog,
+		InitialCluster: map[string][]string{"a": {"http://127.0.0.1:22001"}},
+		Limits:         membertest.SmallLog,
 	}
 }
 
 func TestRejectedForceNewClusterIsNoCutover(t *testing.T) {
 	content, late := etcdDir(t)
 	content["d/member/snap/db"] = late // which lists a second member
-	cfg := migrationConfig(diskOf(t, content)).WithDefaults()
+	cfg := migrationConfig(membertest.DiskOf(t, content)).WithDefaults()
 	force := cfg
 	force.ForceNewCluster = true
 	force.HasQuorum = func(context.Context, []string) bool { return true }
 	for range 2 { // on etcd's directory, and then on a follower's
-		if _, err := Open(force); !errors.Is(err, ErrHasQuorum) {
-			t.Fatalf("got %v, want %v", err, ErrHasQuorum)
+		if _, err := openMember(force); !errors.Is(err, member.ErrHasQuorum) {
+			t.Fatalf("got %v, want %v", err, member.ErrHasQuorum)
 		}
-		if following, err := cfg.prepareDataDir(); !following || err != nil {
+		following, err := migration.PrepareDataDir(cfg, migration.Memory{})
+		if !following || err != nil {
 			t.Fatalf("the next start does not follow etcd: %v", err)
 		}
 	}
@@ -70,14 +87,14 @@ func TestRejectedForceNewClusterIsNoCutover(t *testing.T) {
 // TestStartOnEtcdDataDir starts a member on etcd's data directory.
 func TestStartOnEtcdDataDir(t *testing.T) {
 	content, late := etcdDir(t)
-	fs := diskOf(t, content)
+	fs := membertest.DiskOf(t, content)
 	cfg := migrationConfig(fs)
 	// The cluster has a learner, for which the member would first wait in etcd's protocol.
-	if err := MigrateEtcdDir(cfg); err != nil {
+	if err := migration.MigrateDataDir(cfg); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
-		s, err := Open(cfg)
+		s, err := openMember(cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -86,13 +103,13 @@ func TestStartOnEtcdDataDir(t *testing.T) {
 			t.Error(err)
 		}
 		<-s.Ready()
-		if got := s.store.Revision(); got != 17 {
+		if got := s.Store.Revision(); got != 17 {
 			t.Errorf("revision %d, want 17", got)
 		}
 		// monitorVersions completes the migration within a few seconds.
 		for deadline := time.Now().Add(20 * time.Second); ; {
-			id, err := s.dir.Read()
-			if err == nil && id.Etcd.Settled && !s.store.AwaitsHashReset() {
+			id, err := s.Dir.Read()
+			if err == nil && id.Etcd.Settled && !s.Store.AwaitsHashReset() {
 				break
 			}
 			if time.Now().After(deadline) {
@@ -108,15 +125,15 @@ func TestStartOnEtcdDataDir(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	kept := files(t, fs, "d/member", make(map[string][]byte))
+	kept := membertest.ReadFiles(t, fs, "d/member", make(map[string][]byte))
 	for path, b := range content {
 		moved := fs.PathJoin(fs.PathDir(path), "etcd-before-migration", fs.PathBase(path))
 		if _, live := kept[path]; live || string(kept[moved]) != string(b) {
 			t.Errorf("%s was not moved intact", path)
 		}
 	}
-	writeFile(t, fs, "d/member/snap/db/backup.db", string(late))
-	if _, err := Open(cfg); !errors.Is(err, migration.ErrEtcdRan) ||
+	membertest.WriteFile(t, fs, "d/member/snap/db/backup.db", string(late))
+	if _, err := openMember(cfg); !errors.Is(err, migration.ErrEtcdRan) ||
 		strings.Contains(err.Error(), "\n") {
 		t.Errorf("after a backup was copied to member/snap/db: %v", err)
 	}
@@ -138,25 +155,25 @@ func TestMigrationCrash(t *testing.T) {
 		if err := mem.MkdirAll(mem.PathDir(path), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		writeFile(t, mem, path, string(b))
+		membertest.WriteFile(t, mem, path, string(b))
 		f, err := mem.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
 		if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 			t.Fatal(err)
 		}
 	}
 	syncAll(t, mem, "", "d", "d/member", "d/member/snap", "d/member/wal")
-	c := &crashes{mem: mem, on: true}
-	if err := MigrateEtcdDir(migrationConfig(errorfs.Wrap(mem, c))); err != nil {
+	c := &membertest.Crashes{Mem: mem}
+	if err := migration.MigrateDataDir(migrationConfig(errorfs.Wrap(mem, c))); err != nil {
 		t.Fatal(err)
 	}
-	c.on = false
-	for i, fs := range append(c.left, mem) {
-		if i%3 != 0 && i != len(c.left) {
+	c.Stop()
+	for i, fs := range append(c.Images, mem) {
+		if i%3 != 0 && i != len(c.Images) {
 			continue
 		}
 		cfg := migrationConfig(fs)
-		if err := MigrateEtcdDir(cfg); err != nil {
-			t.Fatalf("crash %d of %d: %v", i, len(c.left), err)
+		if err := migration.MigrateDataDir(cfg); err != nil {
+			t.Fatalf("crash %d of %d: %v", i, len(c.Images), err)
 		}
 		id, err := datadir.ReadIdentity(fs, "d")
 		if err != nil || !id.Complete || !id.Joined || id.Etcd.Database == 0 {
@@ -167,8 +184,9 @@ func TestMigrationCrash(t *testing.T) {
 			t.Fatalf("crash %d: %v", i, err)
 		}
 		log, err := raftlog.Open(raftlog.Options{
-			FS: fs, Dir: datadir.LogPath(fs, "d"), SegmentSizeBytes: smallLog.SegmentBytes,
-			Identity: raftlog.Identity{Cluster: id.Cluster, Member: id.Member},
+			FS: fs, Dir: datadir.LogPath(fs, "d"),
+			SegmentSizeBytes: membertest.SmallLog.SegmentBytes,
+			Identity:         raftlog.Identity{Cluster: id.Cluster, Member: id.Member},
 		})
 		if err != nil {
 			t.Fatalf("crash %d: %v", i, err)
@@ -209,7 +227,7 @@ func TestMigrationIsRejected(t *testing.T) {
 		if err := errors.Join(dir.Write(begun), dir.Close()); err != nil {
 			t.Fatal(err)
 		}
-		if err := MigrateEtcdDir(cfg); !errors.Is(err, datadir.ErrForeign) ||
+		if err := migration.MigrateDataDir(cfg); !errors.Is(err, datadir.ErrForeign) ||
 			!strings.Contains(err.Error(), "restore etcd's files") {
 			t.Errorf("got %v", err)
 		}
@@ -219,18 +237,19 @@ func TestMigrationIsRejected(t *testing.T) {
 		for path, b := range content {
 			moved[strings.Replace(path, "d/member/wal/", "fast/", 1)] = b
 		}
-		cfg := migrationConfig(diskOf(t, moved))
-		if err := MigrateEtcdDir(cfg); err == nil || !strings.Contains(err.Error(), "--wal-dir") {
+		cfg := migrationConfig(membertest.DiskOf(t, moved))
+		err := migration.MigrateDataDir(cfg)
+		if err == nil || !strings.Contains(err.Error(), "--wal-dir") {
 			t.Errorf("without --wal-dir: %v", err)
 		}
 		cfg.LogDir = "fast"
-		if err := MigrateEtcdDir(cfg); err != nil {
+		if err := migration.MigrateDataDir(cfg); err != nil {
 			t.Fatal(err)
 		}
 		if err := cfg.FS.RemoveAll(datadir.Home(cfg.FS, "d")); err != nil {
 			t.Fatal(err)
 		}
-		if err := MigrateEtcdDir(cfg); !errors.Is(err, datadir.ErrForeign) {
+		if err := migration.MigrateDataDir(cfg); !errors.Is(err, datadir.ErrForeign) {
 			t.Errorf("with the log of a member: %v", err)
 		}
 		if there, err := raftlog.Exists(cfg.FS, "fast/log"); err != nil || !there {
@@ -238,9 +257,27 @@ func TestMigrationIsRejected(t *testing.T) {
 		}
 	})
 	t.Run("no disk space", func(t *testing.T) {
-		err := MigrateEtcdDir(migrationConfig(fullFS{diskOf(t, content)}))
-		if !errors.Is(err, migration.ErrNoDiskSpace) || strings.Contains(err.Error(), "--data-dir") {
+		err := migration.MigrateDataDir(migrationConfig(fullFS{membertest.DiskOf(t, content)}))
+		if !errors.Is(err, migration.ErrNoDiskSpace) ||
+			strings.Contains(err.Error(), "--data-dir") {
 			t.Errorf("want ErrNoRoom without a suggestion to change --data-dir: %v", err)
 		}
+	})
+}
+
+// TestForcedEtcdDirectoryAnnouncesItsURL forces a new cluster from etcd's files of another machine.
+// New members could not reach it at the old URL.
+func TestForcedEtcdDirectoryAnnouncesItsURL(t *testing.T) {
+	content, _ := etcdDir(t)
+	cfg, urls := migrationConfig(membertest.DiskOf(t, content)), []string{"http://127.0.0.1:22003"}
+	cfg.ForceNewCluster, cfg.InitialClusterSet, cfg.InitialCluster["a"] = true, true, urls
+	s, err := openMember(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	membertest.WaitFor(t, "the new peer URL", func() bool {
+		own, _ := s.Local.MemberTable().Lookup(s.Local.ID())
+		return slices.Equal(own.PeerURLs, urls)
 	})
 }

@@ -1,4 +1,4 @@
-package member
+package migration_test
 
 import (
 	"context"
@@ -13,35 +13,36 @@ import (
 
 	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/internal/util/wait"
-	"github.com/kvorum/kvorum/replica/archive"
 )
 
 // openMigrated migrates the data of a real etcd member, enables authentication, and waits until the
 // migration is complete.
-func openMigrated(t *testing.T, release, flag string) *Server {
+func openMigrated(t *testing.T, release, flag string) *membertest.Member {
 	t.Helper()
 	fs := vfs.NewMem()
-	from := filepath.Join("..", "migration", "etcddir", "testdata", release, "member")
+	from := filepath.Join("etcddir", "testdata", release, "member")
 	if _, err := vfs.Clone(vfs.Default, fs, from, "d/member"); err != nil {
 		t.Fatal(err)
 	}
 	cfg := migrationConfig(fs)
 	cfg.EtcdVersion, cfg.Tuning.BcryptCost = flag, 4
-	if err := MigrateEtcdDir(cfg); err != nil {
+	if err := migration.MigrateDataDir(cfg); err != nil {
 		t.Fatal(err)
 	}
-	s, err := Open(cfg)
+	s, err := openMember(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.Close() })
 	ctx, cancel := context.WithTimeout(auth.Internal(t.Context()), time.Minute)
 	defer cancel()
-	for <-s.Ready(); s.store.AwaitsHashReset(); {
+	for <-s.Ready(); s.Store.AwaitsHashReset(); {
 		if !wait.For(ctx, 5*time.Millisecond) {
 			t.Fatal("the migration does not complete")
 		}
@@ -50,7 +51,7 @@ func openMigrated(t *testing.T, release, flag string) *Server {
 	return s
 }
 
-func requireCredentials(t *testing.T, s *Server) {
+func requireCredentials(t *testing.T, s *membertest.Member) {
 	t.Helper()
 	ctx := auth.Internal(t.Context())
 	// The data may already have this user.
@@ -77,8 +78,8 @@ func TestMigrationKeepsEtcdsRelease(t *testing.T) {
 			t.Parallel()
 			s := openMigrated(t, c.release, c.flag)
 			root := auth.Internal(t.Context())
-			s.upgrade.RaiseClusterVersion(root)
-			cluster, storage, _ := s.migrator.SnapshotVersions()
+			s.Upgrade.RaiseClusterVersion(root)
+			cluster, storage, _ := s.Monitor.Migration.(*migration.Migrator).SnapshotVersions()
 			if s.Local.ClusterVersion() != c.cluster || cluster != c.cluster ||
 				storage != c.storage {
 				t.Errorf("got the cluster version %s, and snapshots for %s with storage version %q",
@@ -94,7 +95,7 @@ func TestMigrationKeepsEtcdsRelease(t *testing.T) {
 	}
 }
 
-func checkUnguarded(t *testing.T, s *Server, basic, maintenance bool) {
+func checkUnguarded(t *testing.T, s *membertest.Member, basic, maintenance bool) {
 	t.Helper()
 	ctx := t.Context()
 	stale := auth.WithCaller(ctx, auth.Caller{Token: "aaaaaaaaaaaaaaaa.1", HasToken: true})
@@ -119,7 +120,7 @@ func checkUnguarded(t *testing.T, s *Server, basic, maintenance bool) {
 	check(false, errorOf(s.Leases.LeaseLeases(ctx, &pb.LeaseLeasesRequest{})),
 		errorOf(s.Leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: 901, TTL: 600})),
 		errorOf(s.Maintenance.Alarm(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE})),
-		errorOf(s.Keys.Compact(ctx, &pb.CompactionRequest{Revision: s.store.Revision()})),
+		errorOf(s.Keys.Compact(ctx, &pb.CompactionRequest{Revision: s.Store.Revision()})),
 		errorOf(s.Cluster.MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: uint64(s.Local.ID())})))
 	check(false, ttl(true), errorOf(s.Leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 900})),
 		errorOf(s.Leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 901})),
@@ -131,23 +132,25 @@ func checkUnguarded(t *testing.T, s *Server, basic, maintenance bool) {
 // TestMigrationWithoutAPinStaysStrict covers a cluster that release 93d1fead has migrated, and
 // whose version has not risen.
 func TestMigrationWithoutAPinStaysStrict(t *testing.T) {
-	s, _ := newTestServer(t)
+	s, _ := membertest.OpenFake(t)
 	err := s.Requests.ProposeAsCaller(t.Context(), &pb.InternalRaftRequest{
 		ClusterVersionSet: &membershippb.ClusterVersionSetRequest{Ver: "3.5.0"},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, s.cfg.EtcdVersion = range []string{"", "3.5.21"} {
-		m := s.newMigrator(datadir.Etcd{Version: "3.5.21"})
-		if got := m.Unguarded(); got.Basic || got.Maintenance {
-			t.Errorf("--etcd-version=%q: got %+v", s.cfg.EtcdVersion, got)
+	s.Identity.Etcd = datadir.Etcd{Version: "3.5.21"}
+	for _, flag := range []string{"", "3.5.21"} {
+		s.Assembly.Config.EtcdVersion = flag
+		membertest.MustSucceed(t)(nil, migration.Attach(s.Assembly))
+		if got := s.Auth.Unguarded(); got.Basic || got.Maintenance {
+			t.Errorf("--etcd-version=%q: got %+v", flag, got)
 		}
 	}
 }
 
 func TestOperatorEndsThePinnedRelease(t *testing.T) {
-	s, fake := newTestServer(t)
+	s, _ := membertest.OpenFake(t)
 	err := s.Requests.ProposeAsCaller(t.Context(), &pb.InternalRaftRequest{
 		ClusterVersionSet: &membershippb.ClusterVersionSetRequest{Ver: "3.5.21"},
 	})
@@ -164,34 +167,24 @@ func TestOperatorEndsThePinnedRelease(t *testing.T) {
 		{raise: true, want: "3.7.0"},
 		{want: "3.7.0"},
 	} {
-		s.cfg.StrictAuth, s.cfg.RaiseClusterVersion, s.cfg.HoldUpgrade = c.strict, c.raise, c.hold
-		s.reconfigure(t, fake, testMember)
-		s.Local.Peers = peerWithVersion(local.APIVersion)
-		s.upgrade.RaiseClusterVersion(t.Context())
+		cfg := &s.Assembly.Config
+		cfg.StrictAuth, cfg.RaiseClusterVersion = c.strict, c.raise
+		cfg.HoldUpgrade, s.Upgrade.HoldUpgrade = c.hold, c.hold
+		membertest.MustSucceed(t)(nil, migration.Attach(s.Assembly))
+		s.Local.Peers = membertest.PeerWithVersion(local.APIVersion)
+		s.Upgrade.RaiseClusterVersion(t.Context())
 		if s.Local.ClusterVersion() != c.want || s.Auth.Unguarded().Basic != c.unguarded {
 			t.Errorf("%+v: got %s and %+v", c, s.Local.ClusterVersion(), s.Auth.Unguarded())
 		}
 	}
 }
 
-// openServing opens a member, and waits until it is ready.
-func openServing(t *testing.T, cfg Config) *Server {
-	t.Helper()
-	s, err := Open(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = s.Close() })
-	<-s.Ready()
-	return s
-}
-
 // checkAdopted checks the cluster version of a new or restored cluster with authentication, and
 // that it serves at most reads and renewals without credentials.
-func checkAdopted(t *testing.T, s *Server, version string, lenient bool) {
+func checkAdopted(t *testing.T, s *membertest.Member, version string, lenient bool) {
 	t.Helper()
 	ctx := t.Context()
-	if s.upgrade.RaiseClusterVersion(ctx); s.Local.ClusterVersion() != version {
+	if s.Upgrade.RaiseClusterVersion(ctx); s.Local.ClusterVersion() != version {
 		t.Errorf("got the cluster version %s, want %s", s.Local.ClusterVersion(), version)
 	}
 	for i, err := range []error{
@@ -207,7 +200,7 @@ func checkAdopted(t *testing.T, s *Server, version string, lenient bool) {
 		errorOf(s.Leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 600})),
 		errorOf(s.Leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 900})),
 		errorOf(s.Maintenance.Alarm(ctx, &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE})),
-		errorOf(s.Keys.Compact(ctx, &pb.CompactionRequest{Revision: s.store.Revision()})),
+		errorOf(s.Keys.Compact(ctx, &pb.CompactionRequest{Revision: s.Store.Revision()})),
 		errorOf(s.Cluster.MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: uint64(s.Local.ID())})),
 	} {
 		if !errors.Is(err, auth.ErrUserEmpty) {
@@ -257,9 +250,9 @@ func TestSnapshotCarriesEtcdsRelease(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			source := openMigrated(t, "3.5.21", "3.5.21")
-			source.cfg.StrictAuth = strict
-			source.Snapshots.EtcdRelease = source.newMigrator(datadir.Etcd{}).SnapshotRelease
-			cfg := restoreSnapshotOf(t, source)
+			membertest.MustSucceed(t)(nil, source.Close())
+			source.Config.StrictAuth = strict
+			cfg := restoreSnapshotOf(t, openServing(t, source.Config))
 			if strict {
 				cfg.EtcdVersion = "3.5.21" // left over from the migration
 			}
@@ -268,46 +261,8 @@ func TestSnapshotCarriesEtcdsRelease(t *testing.T) {
 	}
 }
 
-func TestArchiveCarriesEtcdsRelease(t *testing.T) {
-	to, err := archive.OpenDirectory(t.TempDir(), false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cfg := migrationConfig(vfs.NewMem())
-	cfg.Tuning.BcryptCost = 4
-	cfg.EtcdVersion = "3.5.21"
-	cfg.Archive = &archive.Config{Store: to, Interval: time.Millisecond}
-	source := openServing(t, cfg)
-	requireCredentials(t, source)
-	if err := source.Archiver.Wait(t.Context(), source.Local.Engine.Status().Applied); err != nil {
-		t.Fatal(err)
-	}
-	cfg = migrationConfig(vfs.NewMem())
-	if _, err := restoreArchive(t.Context(), cfg, to, archive.Point{}, true); err != nil {
-		t.Fatal(err)
-	}
-	checkAdopted(t, openServing(t, cfg), "3.5.0", true)
-}
-
-// TestLogicalClusterDropsAnImportedRelease covers a tenant, which cannot set --strict-auth.
-func TestLogicalClusterDropsAnImportedRelease(t *testing.T) {
-	cfg := migrationConfig(vfs.NewMem())
-	cfg.EtcdVersion = "3.5.21"
-	s := openServing(t, cfg)
-	pinned, _ := s.store.ClusterVersion()
-	for _, logical := range []*Logical{nil, {Name: "tenant"}} {
-		other := &Server{cfg: cfg, store: s.store}
-		other.Local, other.Leases, other.Cluster = s.Local, s.Leases, s.Cluster
-		other.cfg.Logical = logical
-		m := other.newMigrator(datadir.Etcd{})
-		if want := logical == nil; m.Keeps(pinned) != want || m.Unguarded().Basic != want {
-			t.Errorf("%+v: keeps the version: %t, %+v", logical, m.Keeps(pinned), m.Unguarded())
-		}
-	}
-}
-
 // restoreSnapshotOf returns the configuration of a restored member.
-func restoreSnapshotOf(t *testing.T, source *Server) Config {
+func restoreSnapshotOf(t *testing.T, source *membertest.Member) member.Config {
 	var file []byte
 	save := func(r *pb.SnapshotResponse) error {
 		file = append(file, r.Blob...)
@@ -317,9 +272,9 @@ func restoreSnapshotOf(t *testing.T, source *Server) Config {
 		t.Fatal(err)
 	}
 	cfg := migrationConfig(vfs.NewMem())
-	writeFile(t, cfg.FS, "backup", string(file))
+	membertest.WriteFile(t, cfg.FS, "backup", string(file))
 	job := &restore.Job{Source: &migration.SnapshotFile{FS: cfg.FS, Path: "backup"}}
-	if _, err := runRestore(t.Context(), cfg, job); err != nil {
+	if _, err := membertest.Restore(t.Context(), cfg, job); err != nil {
 		t.Fatal(err)
 	}
 	return cfg

@@ -3,10 +3,7 @@ package migration
 import (
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/testutil/testrun"
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
 )
 
-func TestMain(m *testing.M) {
-	testrun.CollectLess()
-	m.Run()
-}
+func TestMain(m *testing.M) { membertest.Main(m) }

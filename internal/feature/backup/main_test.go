@@ -1,0 +1,9 @@
+package backup
+
+import (
+	"testing"
+
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
+)
+
+func TestMain(m *testing.M) { membertest.Main(m) }

@@ -1,0 +1,9 @@
+package witness
+
+import (
+	"testing"
+
+	"github.com/kvorum/kvorum/internal/testutil/membertest"
+)
+
+func TestMain(m *testing.M) { membertest.Main(m) }
