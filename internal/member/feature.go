@@ -82,6 +82,8 @@ type Extensions struct {
 // SizeObserver is notified on the apply goroutine, and must not block or call the store.
 type SizeObserver interface {
 	store.SizeObserver
+	// Open is called before the first change, once all features are attached. It may read files.
+	Open()
 	// Installed is called when a snapshot has replaced the database.
 	Installed()
 }

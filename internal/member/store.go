@@ -48,6 +48,7 @@ func (s *Server) attachStore() {
 	if s.extensions.Sizes == nil { // the store then skips the work for each key
 		s.store.Observe(observer)
 	} else {
+		s.extensions.Sizes.Open()
 		s.store.Observe(sizeObserver{observer, s.extensions.Sizes})
 	}
 	s.store.ObserveTokens(s.Auth.Tokens())

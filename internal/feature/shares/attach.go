@@ -20,7 +20,6 @@ func Attach(a *member.Assembly) error {
 		MayCompact: func() bool { return a.Local.Etcd() == nil || !a.Local.IsLearner() },
 		Propose:    a.Requests.Propose,
 	})
-	g.Open()
 	a.Admission.SetShares(g)
 	a.Sizes = g
 	a.Monitor.Resources = g.Resources
