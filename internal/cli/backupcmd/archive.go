@@ -107,7 +107,7 @@ REVISIONS shows the first and last revision of a range, and SIZE the total size 
 		if err != nil {
 			return err
 		}
-		noteLocked(cmd, c)
+		noteLocked(cmd, store, c)
 		rows := []archiveSpan{}
 		var t terminal.Table
 		t.Add("FROM", "TO", "REVISIONS", "BASE SNAPSHOTS", "SIZE", "CLUSTER", "WRITER")
@@ -158,11 +158,11 @@ func loadCatalog(cmd *cobra.Command, store archive.Store) (*archive.Catalog, err
 var runDirectory = regexp.MustCompile(`^run-\d{8}$`)
 
 // noteLocked prints a note if the given keys cannot decrypt a part of the archive.
-func noteLocked(cmd *cobra.Command, c *archive.Catalog) {
+func noteLocked(cmd *cobra.Command, store archive.Store, c *archive.Catalog) {
 	if len(c.Locked) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: skipped %s encrypted with another key: to include "+
-			"them, add that key to the --archive-key file\n",
-			textutil.Pluralize(len(c.Locked), "run"))
+		fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: skipped %s encrypted with another key in %s: to "+
+			"include them, add that key to the --archive-key file\n",
+			textutil.Pluralize(len(c.Locked), "run"), store)
 	}
 }
 
@@ -250,7 +250,7 @@ func loadArchiveStatus(cmd *cobra.Command, store archive.Store) (out archiveStat
 			return !slices.Contains(still, p)
 		})
 	}
-	noteLocked(cmd, c)
+	noteLocked(cmd, store, c)
 	out = archiveStatus{Objects: c.Objects, SizeBytes: c.SizeBytes, Missing: missing, catalog: c}
 	if all := c.Spans(); len(all) > 0 {
 		last := all[len(all)-1]
