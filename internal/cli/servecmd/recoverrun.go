@@ -205,6 +205,13 @@ func (c *recoverCommand) checkWitness() error {
 }
 
 func (c *recoverCommand) recoverInPlace(survey *recovery.Survey) (err error) {
+	survivor := restore.Survivor{
+		DataDir: c.Cfg.DataDir, LogDir: c.Cfg.LogDir, PeerURLs: c.Cfg.InitialCluster[c.Cfg.Name],
+		Name: c.Cfg.Name, Store: c.Cfg.RestoreOptions(),
+	}
+	if short := survivor.CheckSpace(); short != nil && c.result.From != "" {
+		c.Job.Plan.Warn("%v", short)
+	}
 	if !c.previews {
 		if err := c.approve(); err != nil || c.DryRun || c.atRestart {
 			return err
@@ -227,10 +234,7 @@ func (c *recoverCommand) recoverInPlace(survey *recovery.Survey) (err error) {
 		return c.Create(restore.Member{Store: c.Cfg.RestoreOptions()})
 	}
 	c.Bar.Show("recovering the data")
-	c.result.Kept, err = restore.Survivor{
-		DataDir: c.Cfg.DataDir, LogDir: c.Cfg.LogDir, PeerURLs: c.Cfg.InitialCluster[c.Cfg.Name],
-		Name: c.Cfg.Name, Store: c.Cfg.RestoreOptions(),
-	}.Recover(c.Cmd.Context(), c.Job)
+	c.result.Kept, err = survivor.Recover(c.Cmd.Context(), c.Job)
 	return err
 }
 

@@ -204,6 +204,12 @@ func ListKept(fs vfs.FS, path, walDir string) (all []Kept, err error) {
 	return all, nil
 }
 
+// MemberBytes returns the size of the readable files of a member's database and Raft log.
+func MemberBytes(fs vfs.FS, dataDir string, id Identity) int64 {
+	return treeBytes(fs, StatePath(fs, dataDir), emptyDepth) +
+		treeBytes(fs, id.LogPath(fs, dataDir), emptyDepth)
+}
+
 // treeBytes returns the size of the readable files at or below path.
 func treeBytes(fs vfs.FS, path string, depth int) (total int64) {
 	info, err := fs.Stat(path)

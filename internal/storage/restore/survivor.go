@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/diskerr"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -30,6 +33,27 @@ type Survivor struct {
 	Store store.Options
 }
 
+// recoveryCopies is how often a recovery can need the size of the member's files: for the copy that
+// it keeps, for the database that it builds, and for the snapshot that it installs.
+const recoveryCopies = 3
+
+// CheckSpace returns an error if the disk may be too small for Recover. That is no reason to
+// refuse, because the recovered data can be much smaller than the member's files.
+func (s Survivor) CheckSpace() error {
+	fs := s.Store.FS
+	id, err := datadir.SalvageIdentity(fs, s.DataDir, s.LogDir)
+	usage, usageErr := disk.Usage(fs, s.DataDir)
+	if err != nil || usageErr != nil {
+		return nil //nolint:nilerr // Recover reports an unreadable directory
+	}
+	neededBytes := recoveryCopies * datadir.MemberBytes(fs, s.DataDir, id)
+	if freeBytes := int64(usage.AvailBytes); freeBytes < neededBytes {
+		return fmt.Errorf("the recovery may need %s in %s, but only %s is free: free up or add "+
+			"disk space first", terminal.Size(neededBytes), s.DataDir, terminal.Size(freeBytes))
+	}
+	return nil
+}
+
 // Recover runs a job, and returns a data directory with the member's previous data.
 func (s Survivor) Recover(ctx context.Context, j *Job) (kept string, err error) {
 	s.Store.FS = disk.Rereading(s.Store.FS) // unreadable files are replaced
@@ -44,6 +68,9 @@ func (s Survivor) Recover(ctx context.Context, j *Job) (kept string, err error) 
 	defer func() {
 		dir.RestoreOwner(kept)
 		err = errors.Join(err, fs.RemoveAll(scratch), dir.Close())
+		if diskerr.IsFull(err) || disk.IsInsufficient(err) {
+			err = fmt.Errorf("%w: free up or add disk space, and run the command again", err)
+		}
 	}()
 	id, err := datadir.SalvageIdentity(fs, s.DataDir, s.LogDir)
 	if err != nil {
@@ -86,7 +113,15 @@ func (s Survivor) Recover(ctx context.Context, j *Job) (kept string, err error) 
 	if err != nil {
 		return kept, err
 	}
-	if err := errors.Join(member.install(built, pos), member.close()); err != nil {
+	if err := member.stage(built, pos); err != nil {
+		err = errors.Join(err, member.close())
+		if salvage.Founders != nil {
+			return kept, err
+		}
+		// The original is unchanged, and its copy would take the space that the next attempt needs.
+		return "", errors.Join(err, fs.RemoveAll(kept))
+	}
+	if err := errors.Join(member.install(pos), member.close()); err != nil {
 		return kept, err
 	}
 	if member.log == nil {
@@ -147,8 +182,8 @@ func (s Survivor) build(
 	return pos, j.prepare(ctx, loaded, pos, []store.Member{self}, lineage, clustersDir)
 }
 
-// install replaces the member's data with the database in from, which is at pos.
-func (m stopped) install(from store.Options, pos group.Position) (err error) {
+// stage prepares the database in from, which is at pos, as a snapshot for the member.
+func (m stopped) stage(from store.Options, pos group.Position) (err error) {
 	source, err := store.Open(from)
 	if err != nil {
 		return err
@@ -168,9 +203,11 @@ func (m stopped) install(from store.Options, pos group.Position) (err error) {
 	err = m.store.Stage(pos, reader)
 	_ = reader.Close() // unblocks the writer
 	<-written
-	if err = errors.Join(err, view.Close()); err != nil {
-		return err
-	}
+	return errors.Join(err, view.Close())
+}
+
+// install replaces the member's data with the snapshot that has been staged at pos.
+func (m stopped) install(pos group.Position) error {
 	if m.log == nil {
 		return m.store.Install(pos)
 	}
