@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -48,6 +49,10 @@ func TestQuorumWithoutSpaceRejectsOnlyWritesThatAddData(t *testing.T) {
 	c.Disks[1].Fill(t, 1<<20)
 	c.Disks[2].Fill(t, 1<<20)
 	c.AwaitRejection(m)
+	redirects := func(m *membertest.Member) bool { return m.Disk.IsFullAlone() }
+	if slices.ContainsFunc(c.Members, redirects) {
+		t.Error("a member sends its clients away, although no quorum has space")
+	}
 	_, deleteErr := m.Keys.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("filler1")})
 	_, compactErr := m.Keys.Compact(ctx, &pb.CompactionRequest{Revision: m.Local.Revision()})
 	_, renewErr := m.Requests.Wait(ctx,
@@ -78,6 +83,9 @@ func TestOneSmallDiskLimitsNoOtherMember(t *testing.T) {
 		}
 	}
 	c.CheckRunning()
+	if !c.Members[small].Disk.IsFullAlone() || other.Disk.IsFullAlone() {
+		t.Error("only the full member must send its clients to another one")
+	}
 	c.Disks[small].Free()
 	c.CheckWrites()
 }

@@ -173,7 +173,8 @@ func (d *servers) newGRPCServer(
 		Admission: member.Admission, Joined: d.guards.join.Joined, Outage: member.Integrity.Outage,
 		CutOff: func() bool {
 			limit := local.LeaderlessElections * member.Local.ElectionTimeout()
-			return !member.Local.HasLeader() && d.diagnostics.LeaderlessFor() > limit
+			isLeaderless := !member.Local.HasLeader() && d.diagnostics.LeaderlessFor() > limit
+			return isLeaderless || member.Disk.IsFullAlone()
 		},
 	})
 }

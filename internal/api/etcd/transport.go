@@ -54,8 +54,8 @@ type Options struct {
 	Locked func() bool
 	// Outage redirects clients again later. See grpcserver.Gate.
 	Outage func() <-chan struct{}
-	// CutOff, if set, reports whether the member has had no leader for longer than a failover
-	// takes.
+	// CutOff, if set, reports whether the member cannot follow its cluster: it has had no leader
+	// for longer than a failover takes, or only its disk is full. It must be cheap.
 	CutOff func() bool
 	// Unary and Stream are the interceptors, outermost first.
 	Unary  []grpc.UnaryServerInterceptor

@@ -230,3 +230,10 @@ func (d *Disk) transferLeadership(ctx context.Context, member *replica.Member) e
 	}
 	return nil
 }
+
+// IsFullAlone reports whether this member's disk is full while a quorum has space. The member then
+// stores no entries, so that even its linearizable reads wait. Its clients should use another one.
+func (d *Disk) IsFullAlone() bool {
+	now := d.latest.Load()
+	return now.own.IsFull() && now.quorumGrantBytes == disk.Unlimited
+}
