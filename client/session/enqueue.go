@@ -76,7 +76,7 @@ func (s *Session) createKey(ctx context.Context, c *call, value []byte) (*mvccpb
 	if !s.needsStaging() {
 		kv, err := s.createAndMove(ctx, c, value, s.lease)
 		if c.unsettled {
-			s.expectLateKey(string(c.turn.Key), value)
+			s.expectLateKey(string(c.turn.Key))
 		}
 		return kv, err
 	}

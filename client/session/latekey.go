@@ -19,16 +19,14 @@ import (
 const maxLateKeys = 64
 
 // expectLateKey starts to watch a key for which a create request was lost.
-func (s *Session) expectLateKey(key string, value []byte) {
+func (s *Session) expectLateKey(key string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.late == nil {
-		s.late = make(map[string][]string)
+		s.late = make(map[string]bool)
 	}
-	values, watched := s.late[key]
-	if !slices.Contains(values, string(value)) {
-		s.late[key] = append(values, string(value))
-	}
+	watched := s.late[key]
+	s.late[key] = true
 	if !watched && s.ctx.Err() == nil { // otherwise Close may be waiting for s.running already
 		s.running.Go(func() { s.runLateKey(key) })
 	}
@@ -37,7 +35,7 @@ func (s *Session) expectLateKey(key string, value []byte) {
 func (s *Session) expectsLateKey(key string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.late[key]) > 0
+	return s.late[key]
 }
 
 func (s *Session) lateKeys() []string {
@@ -94,9 +92,9 @@ func (s *Session) abandonIfUnused(kv *mvccpb.KeyValue) bool {
 	if s.calls[key].active > 0 || s.queued[key] == token {
 		return false
 	}
-	// Once the program knows the lease, only its value shows that the key is not another library's.
-	isRecognized := len(kv.Value) > 0 && slices.Contains(s.late[key], string(kv.Value))
-	if s.exposed.Load() && !isRecognized {
+	// Once the program knows the lease, the key may be another library's, even with the same value.
+	// Deleting that would leave two leaders, whereas a late key only delays the next one.
+	if s.exposed.Load() {
 		return false
 	}
 	s.leaving.LoadOrStore(key, &Turn{session: s, Key: []byte(key), Token: token})

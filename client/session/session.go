@@ -95,8 +95,8 @@ type Session struct {
 	queued map[string]int64
 	// leaving maps a key to the Turn whose deletion has started, but is not confirmed.
 	leaving sync.Map
-	// late holds the values with which a lost request may still create each key. mu guards it.
-	late    map[string][]string
+	// late holds the keys that a lost request may still create. mu guards it.
+	late    map[string]bool
 	staging stagingLeases
 	// cleanupFailed wakes runCleanup.
 	cleanupFailed chan struct{}
@@ -238,6 +238,9 @@ func (s *Session) renewUntilResume(k renewer) error {
 // lease shares the key. Once Lease has been called, joining a queue therefore takes a second lease
 // and two writes, and observers other than Observe may report a new leader twice. A failed call
 // deletes a key that it has created, even if the library has started to use it.
+//
+// Call Lease before the first Lock or Campaign. If a request was lost before the call and is
+// applied after it, its key stays until the name is acquired and left again, or the session ends.
 func (s *Session) Lease() int64 {
 	s.exposed.Store(true)
 	return s.lease

@@ -125,6 +125,21 @@ func TestLostRequestKeepsLaterLocksOfALibraryThatWasGivenTheLease(t *testing.T) 
 	}
 }
 
+// Another library of the same program usually campaigns with the same value, such as the hostname.
+func TestLostCampaignKeepsALaterCampaignWithTheSameValue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, cluster := openFaulty(t, loseRequest)
+		value := []byte("hostname")
+		startCall(t, s, func(s *Session, ctx context.Context, name string, _ []byte) (*Turn, error) {
+			return s.Campaign(ctx, name, value)
+		})()
+		put := &pb.PutRequest{Key: s.newTurn("l").Key, Value: value, Lease: s.Lease()}
+		_, _ = cluster.store.Txn(t.Context(), &pb.TxnRequest{Success: []*pb.RequestOp{putOp(put)}})
+		synctest.Wait()
+		cluster.wantLock(t, context.DeadlineExceeded)
+	})
+}
+
 // TestDelayedRequestKeepsALockOfAnotherAPI uses the session's lease with etcd's Mutex. The
 // delayed request is applied before that, after that, or never.
 func TestDelayedRequestKeepsALockOfAnotherAPI(t *testing.T) {
