@@ -1,6 +1,7 @@
 package host_test
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"testing"
@@ -58,6 +59,29 @@ func TestRejectionIsNeverTakenForAnErrorOfTheLibrary(t *testing.T) {
 		if _, rejected := err.(*host.Rejected); !rejected || at == 0 ||
 			errors.Is(err, host.ErrUnknown) {
 			t.Errorf("%T at index %d: %v", err, at, err)
+		}
+	})
+}
+
+func TestRejectionMayWrapANilPointer(t *testing.T) {
+	t.Parallel()
+	eachJournalKind(t, func(t *testing.T, g *journals) {
+		var cause *json.SyntaxError // its method Error panics, which package fmt tolerates
+		a := g.run("a", rejecting(fmt.Errorf("%w: %w", errSoldOut, cause)), host.Config{})
+		if _, err := a.Propose(within(t), nil); !errors.Is(err, errSoldOut) {
+			t.Error(err)
+		}
+	})
+}
+
+func TestRejectionWithABinaryTextKeepsItsDetails(t *testing.T) {
+	t.Parallel()
+	seats, _ := status.New(codes.OutOfRange, "key \xff").WithDetails(wrapperspb.Int64(3))
+	eachJournalKind(t, func(t *testing.T, g *journals) {
+		g.runAll(rejecting(seats.Err()), "a")
+		_, err := g.dial("a").Propose(within(t), nil)
+		if s := status.Convert(err); s.Code() != codes.OutOfRange || len(s.Details()) != 1 {
+			t.Errorf("%v, with the details %v", err, s.Details())
 		}
 	})
 }

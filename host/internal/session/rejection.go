@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -56,6 +57,8 @@ func Reject(err error) *Rejection {
 
 // causesOf returns the hashes of the messages in the tree of err that differ from text.
 func causesOf(err error, text string) (causes string) {
+	// A wrapped nil pointer can panic, which would end the process on every member.
+	defer func() { _ = recover() }()
 	tree := []error{err}
 	for i := 0; i < min(len(tree), maxCauses); i++ {
 		switch e := tree[i].(type) {
@@ -95,6 +98,9 @@ func (r *Rejection) GRPCStatus() *status.Status {
 	s := status.New(codes.OK, "").Proto()
 	_ = proto.Unmarshal([]byte(r.Extra.details), s) // Reject has encoded it
 	s.Code, s.Message = int32(r.Code), r.Text
+	if len(s.Details) > 0 { // gRPC drops them if it cannot encode the message as a protobuf string
+		s.Message = strings.ToValidUTF8(r.Text, "\uFFFD")
+	}
 	return status.FromProto(s)
 }
 
