@@ -2,11 +2,13 @@ package host
 
 import (
 	"context"
+	"net"
 	"slices"
 	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/host/hostpb"
@@ -20,6 +22,13 @@ const adminPrefix = "/RaftAdmin/"
 // rawMethods pass a command or a query to the state machine without the application's handlers.
 var rawMethods = []string{
 	hostpb.Host_Propose_FullMethodName, hostpb.Host_Query_FullMethodName, adminPrefix + "ApplyLog",
+}
+
+// disruptiveMethods change the group or stop a member.
+var disruptiveMethods = []string{
+	adminPrefix + "AddVoter", adminPrefix + "AddNonvoter", adminPrefix + "DemoteVoter",
+	adminPrefix + "RemoveServer", adminPrefix + "LeadershipTransfer",
+	adminPrefix + "LeadershipTransferToServer", adminPrefix + "Shutdown", adminPrefix + "Snapshot",
 }
 
 // isOwn reports whether a unary method belongs to a built-in service.
@@ -65,8 +74,34 @@ func (m *Member) authorize(ctx context.Context, method string) error {
 	case namesPeers && isAdmin:
 		return status.Error(codes.PermissionDenied, "administration requires a member's "+
 			"certificate: present one, or permit this caller in host.Config.Authorize")
+	case slices.Contains(disruptiveMethods, method) && m.admitsAnyClient() && !isLocal(ctx):
+		return status.Error(codes.PermissionDenied, "the application's clients share this port, "+
+			"so only the member's own machine may change the group: run the command there, or "+
+			"set host.Config.ClientListen or Config.Authorize")
 	}
 	return nil
+}
+
+// admitsAnyClient reports whether the member's port serves an application's API to callers without
+// a certificate, which could otherwise be that of a member.
+func (m *Member) admitsAnyClient() bool {
+	return m.servers.hasAPI && !m.cfg.hasClientPort() && m.cfg.TLS.TrustedCAFile == ""
+}
+
+// isLocal reports whether a call comes from the member's own machine.
+func isLocal(ctx context.Context) bool {
+	caller, ok := peer.FromContext(ctx)
+	if !ok {
+		return false
+	}
+	switch from := caller.Addr.(type) {
+	case *net.UnixAddr:
+		return true
+	case *net.TCPAddr:
+		to, ok := caller.LocalAddr.(*net.TCPAddr)
+		return from.IP.IsLoopback() || ok && from.IP.Equal(to.IP)
+	}
+	return false
 }
 
 func (m *Member) authorizeBackup(ctx context.Context) error {
@@ -77,11 +112,15 @@ func (m *Member) authorizeBackup(ctx context.Context) error {
 	return m.authorize(ctx, hostpb.Backup_Save_FullMethodName)
 }
 
-// hasOwnService reports whether a server has a service other than gRPC's standard ones, such as
-// health and reflection.
+// standardPackages hold gRPC's standard services. An application's own package can also begin
+// with "grpc.", as those of gRPC's examples do.
+var standardPackages = []string{"grpc.health.", "grpc.reflection.", "grpc.channelz."}
+
+// hasOwnService reports whether a server has a service other than gRPC's standard ones.
 func hasOwnService(s *grpc.Server) bool {
 	for name := range s.GetServiceInfo() {
-		if !strings.HasPrefix(name, "grpc.") {
+		contains := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
+		if !slices.ContainsFunc(standardPackages, contains) {
 			return true
 		}
 	}

@@ -3,6 +3,8 @@ package host_test
 import (
 	"context"
 	"fmt"
+	"log/slog"
+	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -26,8 +28,8 @@ func reachable(t *testing.T, conn grpc.ClientConnInterface) string {
 	var names []string
 	for _, method := range []string{
 		"/test.App/Call", hostpb.Host_Propose_FullMethodName, hostpb.Host_Query_FullMethodName,
-		"/RaftAdmin/ApplyLog", "/RaftAdmin/State", hostpb.Host_Join_FullMethodName,
-		hostpb.Backup_Save_FullMethodName,
+		"/RaftAdmin/ApplyLog", "/RaftAdmin/State", "/RaftAdmin/RemoveServer",
+		hostpb.Host_Join_FullMethodName, hostpb.Backup_Save_FullMethodName,
 	} {
 		ctx, cancel := context.WithCancel(within(t))
 		stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method)
@@ -51,7 +53,7 @@ var addOne = serveHandler(func(ctx context.Context, m *host.Member) error {
 func permitAll(context.Context, string) error { return nil }
 
 func TestAccessToTheBuiltInServices(t *testing.T) {
-	const raw = "Propose Query ApplyLog State Join"
+	const raw = "Propose Query ApplyLog State RemoveServer Join"
 	for name, c := range map[string]struct {
 		cfg  host.Config
 		want string
@@ -60,7 +62,12 @@ func TestAccessToTheBuiltInServices(t *testing.T) {
 		"only health": {host.Config{Services: func(_ *host.Member, r grpc.ServiceRegistrar) {
 			healthpb.RegisterHealthServer(r, health.NewServer())
 		}}, raw},
-		"a service":     {host.Config{Services: addOne}, "Call State Join"},
+		"a service": {host.Config{Services: addOne}, "Call State Join"},
+		"a service in gRPC's namespace": {host.Config{
+			Services: func(_ *host.Member, r grpc.ServiceRegistrar) {
+				r.RegisterService(&grpc.ServiceDesc{ServiceName: "grpc.examples.echo.Echo"}, nil)
+			},
+		}, "State Join"},
 		"HTTP handlers": {host.Config{HTTPHandlers: sampleHandlers}, "State Join"},
 		"backups":       {host.Config{Services: addOne, ServeBackups: true}, "Call State Join Save"},
 		"permitted":     {host.Config{Services: addOne, Authorize: permitAll}, "Call " + raw},
@@ -77,6 +84,66 @@ func TestAccessToTheBuiltInServices(t *testing.T) {
 			}
 		})
 	}
+}
+
+// remoteConn is a connection from another address to 192.0.2.1.
+type remoteConn struct {
+	net.Conn
+	from net.Addr
+}
+
+func (remoteConn) LocalAddr() net.Addr    { return &net.TCPAddr{IP: net.ParseIP("192.0.2.1")} }
+func (c remoteConn) RemoteAddr() net.Addr { return c.from }
+
+// remoteListener gives in-memory connections the addresses of remoteConn.
+type remoteListener struct {
+	net.Listener
+	from net.Addr
+}
+
+func (l remoteListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	return remoteConn{conn, l.from}, err
+}
+
+func TestSharedPortIsAdministeredOnlyFromTheMembersMachine(t *testing.T) {
+	const local, remote = "Call State RemoveServer Join", "Call State Join"
+	for from, want := range map[net.Addr]string{
+		&net.TCPAddr{IP: net.ParseIP("127.0.0.1")}: local,
+		&net.TCPAddr{IP: net.IPv6loopback}:         local,
+		&net.TCPAddr{IP: net.ParseIP("192.0.2.1")}: local,
+		&net.UnixAddr{Name: "@"}:                   local,
+		&net.TCPAddr{IP: net.ParseIP("192.0.2.2")}: remote,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newGroup(t)
+			cfg := g.network.Config("a", host.Config{
+				Bootstrap: true, State: g.state("a"), Services: addOne,
+				Logger: slog.New(slog.DiscardHandler),
+			})
+			cfg.Listener = remoteListener{cfg.Listener, from}
+			m, err := host.Open(cfg)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer m.Close()
+			if got := reachable(t, g.grpcConn("passthrough:///a:1")); got != want {
+				t.Errorf("%s reaches %q, want %q", from, got, want)
+			}
+		})
+	}
+}
+
+func TestPrivatePortIsAdministeredFromAnywhere(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t)
+		g.start("a", host.Config{
+			Bootstrap: true, Services: addOne, ClientListener: g.network.Listen("public"),
+		})
+		if got := reachable(t, g.grpcConn("passthrough:///a:1")); got != "State RemoveServer Join" {
+			t.Errorf("an operator reaches %q", got)
+		}
+	})
 }
 
 func issueTLS(ca *certtest.Authority, commonName, hostname string) host.TLS {
@@ -99,7 +166,8 @@ func TestOnlyAMembersCertificateAdministers(t *testing.T) {
 	member.PeerCNs = []string{"member"}
 	g.start("a", host.Config{Bootstrap: true, TLS: member, Services: addOne, ServeBackups: true})
 	for want, files := range map[string]host.TLS{
-		"Call": issueTLS(ca, "customer", "x"), "Call Propose Query ApplyLog State Join Save": member,
+		"Call": issueTLS(ca, "customer", "x"),
+		"Call Propose Query ApplyLog State RemoveServer Join Save": member,
 	} {
 		if got := reachable(t, g.grpcConn("passthrough:///a:1", dialTLS(t, files))); got != want {
 			t.Errorf("%s reaches %q, want %q", files.CertFile, got, want)
@@ -122,7 +190,7 @@ func TestClientPortServesOnlyTheApplication(t *testing.T) {
 			t.Fatal(err)
 		}
 		for address, want := range map[string]string{
-			"public-a:1": "Call", "a:1": "Propose Query ApplyLog State Join Save",
+			"public-a:1": "Call", "a:1": "Propose Query ApplyLog State RemoveServer Join Save",
 		} {
 			if got := reachable(t, g.grpcConn("passthrough:///"+address)); got != want {
 				t.Errorf("%s serves %q, want %q", address, got, want)

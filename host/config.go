@@ -43,7 +43,8 @@ type Config struct {
 	Listen string
 	// ClientListen, if set, is a second listen address for the application's clients. Services and
 	// HTTPHandlers are then served only there, and replication, administration, backups and metrics
-	// only at Address. Clients must list these addresses, because they cannot discover them.
+	// only at Address. Both serve /readyz. Clients must list these addresses, because they cannot
+	// discover them.
 	ClientListen string
 	// MonitoringListen, if set, is an address at which Member.Monitoring is served without TLS, for
 	// probes and scrapers that have no certificate.
@@ -173,9 +174,11 @@ type Config struct {
 	// client. Package hostclient needs the methods Members and OpenSession.
 	//
 	// Without Authorize, a program that registers a service or has HTTPHandlers rejects raw
-	// commands and queries: Host/Propose, Host/Query and RaftAdmin/ApplyLog. With TLS.PeerCNs, a
-	// member's certificate permits everything, and is required for RaftAdmin and backups. Without
-	// TLS.PeerCNs, any caller that can connect to Address can administer and join the group.
+	// commands and queries: Host/Propose, Host/Query and RaftAdmin/ApplyLog. Unless it has
+	// ClientListen or mutual TLS, it accepts changes through RaftAdmin only from its own machine,
+	// which includes a proxy that runs there. With TLS.PeerCNs, a member's certificate permits
+	// everything, and is required for RaftAdmin and backups. Without TLS.PeerCNs, any caller that
+	// can connect to Address can join the group, and so obtain its state.
 	Authorize func(ctx context.Context, method string) error
 	// ServeBackups opens the stream kvorum.host.v1.Backup/Save, which returns the whole state to
 	// "kvorum snapshot save". Authorize and stream interceptors apply to it; unary interceptors

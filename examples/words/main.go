@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"os"
@@ -29,6 +30,9 @@ func main() {
 		flag.PrintDefaults()
 	}
 	flag.Parse()
+	if cfg.TLS.TrustedCAFile == "" {
+		cfg.Authorize = permitAll
+	}
 	if err := host.Run(cfg); err != nil {
 		fmt.Fprintln(os.Stderr, "words:", err)
 		os.Exit(1)
@@ -45,3 +49,7 @@ func config(l *longest) host.Config {
 		},
 	}
 }
+
+// permitAll opens RaftAdmin to every machine, including its apply_log, as raft-grpc-example does.
+// Do not copy it into a service whose clients are not trusted.
+func permitAll(context.Context, string) error { return nil }
