@@ -165,22 +165,33 @@ func resultOf(answer *session.Reply, err error, numbered bool) ([]byte, Index, e
 // so read should return quickly, and must not call Propose, Read, ReadStale or Query. If read
 // panics, the panic is logged and Read returns a *Rejected with codes.Internal.
 //
-// Read waits for a quorum as Propose does. ctx does not interrupt the wait for an Apply or Snapshot
+// Read waits for a quorum as Propose does. It then waits until ctx is done for an Apply or Snapshot
 // that has locked an in-memory state.
 func (m *Member) Read(ctx context.Context, read func()) (err error) {
 	defer m.panics.contain(ctx, "read callback", &err)
-	err = m.readBarrier(ctx)
+	return m.readLinearizable(ctx, read)
+}
+
+func (m *Member) readLinearizable(ctx context.Context, read func()) error {
+	err := m.readBarrier(ctx)
 	if err == nil {
-		m.state.Read(func() {
-			if err = m.state.Host().CheckServing(); err == nil {
-				read()
-			}
-		})
+		err = m.readLocal(ctx, read)
 	}
 	if err != nil {
 		return &outcome{err, true} // a read has no effect, so it is safe to retry
 	}
 	return nil
+}
+
+// readLocal calls read on the local state, if that may be served.
+func (m *Member) readLocal(ctx context.Context, read func()) error {
+	var notServing error
+	err := m.state.Read(ctx, func() {
+		if notServing = m.state.Host().CheckServing(); notServing == nil {
+			read()
+		}
+	})
+	return cmp.Or(err, notServing)
 }
 
 // readBarrier waits until the local state includes every acknowledged write and may be served.
@@ -206,11 +217,9 @@ func (m *Member) ReadStale(read func()) Index {
 		return 0
 	}
 	var at Index
-	m.state.Read(func() {
-		if m.state.Host().CheckServing() == nil {
-			at = m.state.Position().Index
-			read()
-		}
+	_ = m.readLocal(context.Background(), func() { // after an error, at is 0
+		at = m.state.Position().Index
+		read()
 	})
 	return at
 }

@@ -83,7 +83,7 @@ func (d *Disk) open(o storage.Options) (storage.Machine, error) {
 	return m, nil
 }
 
-func (d *Disk) query(_ storage.Machine, q []byte) (answer []byte, err error) {
+func (d *Disk) query(q []byte) (answer []byte, err error) {
 	if d.Query == nil {
 		return nil, errNoQueries
 	}

@@ -81,17 +81,12 @@ func (s *engineState) open(o storage.Options) (storage.Machine, error) {
 	return m, nil
 }
 
-func (s *engineState) query(m storage.Machine, q []byte) (answer []byte, err error) {
+func (s *engineState) query(q []byte) ([]byte, error) {
 	querier, ok := s.engine.(Querier)
 	if !ok {
 		return nil, errNoQueries
 	}
-	m.Read(func() {
-		if err = m.Host().CheckServing(); err == nil {
-			answer, err = querier.Query(q)
-		}
-	})
-	return answer, err
+	return querier.Query(q)
 }
 
 // engineAdapter adapts an Engine to storage.Engine.

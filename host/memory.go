@@ -45,16 +45,13 @@ func (m *inMemory) open(o storage.Options) (storage.Machine, error) {
 	return m.memory, nil
 }
 
-func (m *inMemory) query(state storage.Machine, q []byte) (answer []byte, err error) {
+func (m *inMemory) query(q []byte) ([]byte, error) {
 	asked, ok := m.app.(Querier)
 	if !ok {
 		return nil, errNoQueries
 	}
-	state.Read(func() {
-		answer, err = asked.Query(q)
-		answer = bytes.Clone(answer) // the next Apply may change what Query returned
-	})
-	return answer, err
+	answer, err := asked.Query(q)
+	return bytes.Clone(answer), err // the next Apply may change what Query returned
 }
 
 // application adapts a StateMachine and its optional interfaces to storage.Application.

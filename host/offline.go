@@ -141,7 +141,7 @@ func (s offlineState) Describe(queries [][]byte) (string, error) {
 		parts = append(parts, fmt.Sprintf("state hash %x", hash))
 	}
 	for _, q := range queries {
-		answer, err := s.state.query(s.Machine, q)
+		answer, err := s.state.query(q)
 		switch {
 		case errors.Is(err, errNoQueries):
 			return "", err

@@ -92,14 +92,13 @@ func (s service) Query(
 // codes.Internal.
 func (m *Member) Query(ctx context.Context, query []byte) (_ []byte, err error) {
 	defer m.panics.contain(ctx, "query", &err)
-	if err := m.readBarrier(ctx); err != nil {
-		return nil, &outcome{err, true}
+	var answer []byte
+	var rejected error
+	err = m.readLinearizable(ctx, func() { answer, rejected = m.cfg.State.query(query) })
+	if rejected != nil {
+		return nil, rejection(rejected)
 	}
-	answer, err := m.cfg.State.query(m.state, query)
-	if err != nil {
-		return nil, rejection(err)
-	}
-	return answer, nil
+	return answer, err
 }
 
 // asStatus attaches a gRPC status code to an error of this package.

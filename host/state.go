@@ -76,8 +76,8 @@ type State interface {
 	origin() *ancestry
 	maxVersion() uint64
 	open(storage.Options) (storage.Machine, error)
-	// query runs a query on the result of open.
-	query(m storage.Machine, q []byte) ([]byte, error)
+	// query runs a query on the open state, which the caller keeps from changing.
+	query(q []byte) ([]byte, error)
 }
 
 // kindOf returns the name of the function that created s.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -154,6 +155,50 @@ func TestCallOnAClosedClientHasAKnownOutcome(t *testing.T) {
 		_ = c.Close()
 		_, err := c.Propose(within(t), []byte("1"))
 		if err == nil || errors.Is(err, hostclient.ErrUnknown) {
+			t.Error(err)
+		}
+	})
+}
+
+// slowSnapshots is a state machine whose Snapshot takes a minute once slow is set.
+type slowSnapshots struct {
+	counter
+	slow atomic.Bool
+}
+
+func (s *slowSnapshots) Snapshot(w io.Writer) error {
+	if s.slow.Load() {
+		time.Sleep(time.Minute)
+	}
+	return s.counter.Snapshot(w)
+}
+
+func TestContextInterruptsAReadThatWaitsForASnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		state := new(slowSnapshots)
+		g := newJournals(t, func(journal) host.State { return host.InMemory(state) })
+		m := g.run("a", journal{}, host.Config{})
+		g.settle() // an idle group, so that no Apply waits for the snapshot
+		state.slow.Store(true)
+		var backup sync.WaitGroup
+		defer backup.Wait()
+		backup.Go(func() { _, _ = m.Backup(t.Context(), io.Discard) })
+		synctest.Wait()
+		state.slow.Store(false)
+		for name, read := range map[string]func(context.Context) error{
+			"Read":  func(ctx context.Context) error { return m.Read(ctx, func() { t.Error("ran") }) },
+			"Query": func(ctx context.Context) error { return errorOf(m.Query(ctx, nil)) },
+		} {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			if err := read(ctx); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("%s: %v", name, err)
+			}
+			cancel()
+		}
+		if err := m.Read(t.Context(), func() {}); err != nil {
+			t.Errorf("a read without a deadline: %v", err)
+		}
+		if _, err := m.Propose(within(t), []byte("1")); err != nil { // no read has kept the lock
 			t.Error(err)
 		}
 	})

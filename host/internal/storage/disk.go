@@ -2,6 +2,7 @@ package storage
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -178,7 +179,10 @@ func (m *Disk) loadMetadata(db pebbledb.DB) error {
 }
 
 // Read implements Machine. It needs no lock, because each ReadKeys has its own snapshot.
-func (m *Disk) Read(f func()) { f() }
+func (m *Disk) Read(_ context.Context, f func()) error {
+	f()
+	return nil
+}
 
 // acquire returns the current database, which stays open until readers.Done.
 func (m *Disk) acquire() (*generation, error) {

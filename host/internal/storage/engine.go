@@ -2,6 +2,7 @@ package storage
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -40,7 +41,7 @@ type EngineState struct {
 
 	mu sync.Mutex // held for each call of the engine, except Restore
 	// readMu is read-locked by readers, and write-locked after mu to close or open the engine.
-	readMu   sync.RWMutex
+	readMu   stateLock
 	current  string          // name of the open database, or ""
 	views    *sync.WaitGroup // of the open database
 	durable  atomic.Uint64
@@ -145,10 +146,13 @@ func (m *EngineState) loadMetadata(metadata map[string][]byte) error {
 }
 
 // Read implements Machine.
-func (m *EngineState) Read(f func()) {
-	m.readMu.RLock()
-	defer m.readMu.RUnlock()
+func (m *EngineState) Read(ctx context.Context, f func()) error {
+	if err := m.readMu.readLock(ctx); err != nil {
+		return err
+	}
+	defer m.readMu.readUnlock()
 	f()
+	return nil
 }
 
 // Apply implements group.StateMachine.
@@ -233,8 +237,8 @@ func (m *EngineState) Flush() error {
 func (m *EngineState) Close() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.readMu.Lock()
-	defer m.readMu.Unlock()
+	m.readMu.lock()
+	defer m.readMu.unlock()
 	m.host.MarkClosed()
 	m.retiring.Wait()
 	if m.current == "" {

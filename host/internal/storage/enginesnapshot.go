@@ -155,8 +155,8 @@ func (m *EngineState) syncTree(root string) error {
 func (m *EngineState) Install(pos group.Position) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.readMu.Lock()
-	defer m.readMu.Unlock()
+	m.readMu.lock()
+	defer m.readMu.unlock()
 	old, views := m.current, m.views
 	name, err := m.activate(engineFile, old, pos)
 	if err != nil || name == old {

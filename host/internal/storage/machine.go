@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"context"
 	"log/slog"
 	"sync/atomic"
 
@@ -14,8 +15,9 @@ import (
 // use, and only Read can wait for Apply.
 type Machine interface {
 	group.StateMachine
-	// Read calls f so that it sees a consistent state of the application.
-	Read(f func())
+	// Read calls f so that it sees a consistent state of the application. It fails only if ctx is
+	// done while it waits.
+	Read(ctx context.Context, f func()) error
 	// Host returns the host's part of the state. Members and Versions are those of that part.
 	Host() *hoststate.State
 	Members() *hoststate.MemberTable

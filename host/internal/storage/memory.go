@@ -3,6 +3,7 @@ package storage
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -29,11 +30,11 @@ type Application interface {
 type Memory struct {
 	base
 	app    Application
-	mu     sync.RWMutex  // write-locked by Apply and Install
+	mu     stateLock     // write-locked by Apply and Install
 	cursor commandCursor // tracks the command being applied
 	// snapshotMu is write-locked while the application takes a snapshot. It is separate from mu
 	// because replica.InMemory takes its own lock after mu in Apply, and before calling Snapshot.
-	snapshotMu sync.RWMutex
+	snapshotMu stateLock
 	flushMu    sync.Mutex      // held by Flush
 	batchEnd   *group.Position // position after the entries being applied
 	group.StateMachine
@@ -65,12 +66,17 @@ func (m *Memory) Position() group.Position { return m.base.Position() }
 func (m *Memory) CheckConfig(c *group.ConfigChange) error { return m.base.CheckConfig(c) }
 
 // Read implements Machine.
-func (m *Memory) Read(f func()) {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	m.snapshotMu.RLock()
-	defer m.snapshotMu.RUnlock()
+func (m *Memory) Read(ctx context.Context, f func()) error {
+	if err := m.mu.readLock(ctx); err != nil {
+		return err
+	}
+	defer m.mu.readUnlock()
+	if err := m.snapshotMu.readLock(ctx); err != nil {
+		return err
+	}
+	defer m.snapshotMu.readUnlock()
 	f()
+	return nil
 }
 
 // Flush implements group.StateMachine.
@@ -91,7 +97,7 @@ func (m *Memory) Apply(entries []group.Entry, pos group.Position) error {
 
 func (m *Memory) applyLocked(entries []group.Entry, pos *group.Position) error {
 	m.watchdog.lockAgainstReads(&m.mu)
-	defer m.mu.Unlock()
+	defer m.mu.unlock()
 	m.batchEnd = pos
 	for i := range entries {
 		if c := entries[i].Config; c != nil {
@@ -141,7 +147,7 @@ func (p *commandCursor) result(r session.Reply) any {
 // Install implements group.StateMachine.
 func (m *Memory) Install(pos group.Position) error {
 	m.watchdog.lockAgainstReads(&m.mu)
-	defer m.mu.Unlock()
+	defer m.mu.unlock()
 	if err := m.StateMachine.Install(pos); err != nil {
 		return err
 	}
@@ -185,7 +191,7 @@ func (m *combined) BeginSnapshot(w io.Writer) (rest func(io.Writer) error, err e
 		return nil, err
 	}
 	m.watchdog.lockAgainstReads(&m.snapshotMu)
-	defer m.snapshotMu.Unlock()
+	defer m.snapshotMu.unlock()
 	return m.app.BeginSnapshot(w)
 }
 

@@ -130,10 +130,10 @@ func TestSnapshotWaitsForReaders(t *testing.T) {
 	for _, snapshot := range []func(){func() { _ = s.Flush() }, func() { _, _ = s.View() }} {
 		called.Store(false)
 		var wg sync.WaitGroup
-		s.Read(func() {
+		_ = s.Read(t.Context(), func() {
 			wg.Go(snapshot)
-			for !called.Load() && state.snapshotMu.TryRLock() { // until the snapshot waits
-				state.snapshotMu.RUnlock()
+			for !called.Load() && state.snapshotMu.rw.TryRLock() { // until the snapshot waits
+				state.snapshotMu.readUnlock()
 				runtime.Gosched()
 			}
 			if s.Position(); called.Load() { // Position must not wait for the snapshot
@@ -166,7 +166,7 @@ func TestCapturedSnapshotBlocksNothing(t *testing.T) {
 	app.onWrite = func() {
 		s.do(hoststate.AppendCommand(nil, []byte{'2'}))
 		s.do(hoststate.OpenCommand())
-		s.Read(func() {})
+		_ = s.Read(t.Context(), func() {})
 	}
 	if err := s.Flush(); err != nil || string(app.text) != "12" {
 		t.Fatalf("the state is %q: %v", app.text, err)

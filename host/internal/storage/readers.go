@@ -5,7 +5,6 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 )
 
@@ -14,8 +13,8 @@ const readWarnDelay = 2 * time.Second
 
 // lockAgainstReads write-locks mu, and logs the read callbacks that delay that for too long. A
 // callback that calls Propose waits for Apply, which in turn waits for the callback.
-func (a *Watchdog) lockAgainstReads(mu *sync.RWMutex) {
-	if mu.TryLock() {
+func (a *Watchdog) lockAgainstReads(mu *stateLock) {
+	if mu.tryLock() {
 		return
 	}
 	warning := time.AfterFunc(readWarnDelay, func() {
@@ -26,7 +25,7 @@ func (a *Watchdog) lockAgainstReads(mu *sync.RWMutex) {
 		}
 	})
 	defer warning.Stop()
-	mu.Lock()
+	mu.lock()
 }
 
 // runningReads returns the application's functions that Memory.Read is running in this process,
