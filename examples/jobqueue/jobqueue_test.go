@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -16,10 +18,13 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/host"
 	"github.com/kvorum/kvorum/host/hostclient"
+	"github.com/kvorum/kvorum/host/hostpb"
 	"github.com/kvorum/kvorum/host/hosttest"
 )
 
@@ -149,6 +154,41 @@ func TestVisibilityTimeout(t *testing.T) {
 			t.Errorf("%+v, %v", n, err)
 		}
 	})
+}
+
+func TestLeaseOfAnEarlierVersionExpiresAfterTheUpgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t, extendVersion)
+		c := g.dial()
+		g.do(c, command{Op: "enqueue"})
+		first := g.do(c, command{Op: "dequeue", Visibility: time.Minute})
+		for _, name := range names {
+			g.start(name, latestVersion, host.Config{})
+			g.waitReady(name)
+		}
+		g.eventually("the upgrade", func() bool { return g.members["a"].Version() == latestVersion })
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		second, err := c.dequeue(ctx, time.Second)
+		if err != nil || second.ID != first.ID || time.Now().UnixNano() < first.Deadline {
+			t.Errorf("delivered %+v, then %+v: %v", first, second, err)
+		}
+	})
+}
+
+func TestOnlyAMembersCertificateAdministers(t *testing.T) {
+	for name, want := range map[string]bool{"member": true, "worker": false} {
+		var info credentials.TLSInfo
+		info.State.PeerCertificates = []*x509.Certificate{{Subject: pkix.Name{CommonName: name}}}
+		ctx := peer.NewContext(t.Context(), &peer.Peer{AuthInfo: info})
+		check := authorize([]string{"member"})
+		if err := check(ctx, "/RaftAdmin/Shutdown"); (err == nil) != want {
+			t.Errorf("%s stops a member: %v", name, err)
+		}
+		if err := check(ctx, hostpb.Host_Propose_FullMethodName); err != nil {
+			t.Errorf("%s proposes: %v", name, err)
+		}
+	}
 }
 
 // load runs producers and workers, and records what they observe.
@@ -306,13 +346,13 @@ func TestUpgradeAndDisastersUnderLoad(t *testing.T) {
 		}
 
 		// Upgrade all members, and roll them back before the version rises.
-		l.roll(2, host.Config{HoldUpgrade: true})
+		l.roll(latestVersion, host.Config{HoldUpgrade: true})
 		time.Sleep(2 * time.Second)
 		l.roll(1, host.Config{})
 		if n := l.extended.Load(); n > 0 {
 			t.Fatalf("version 1 applied %d extend commands", n)
 		}
-		l.roll(2, host.Config{})
+		l.roll(latestVersion, host.Config{})
 		l.eventually("the new command", func() bool { return l.extended.Load() > 0 })
 
 		// Lose quorum. The leader survives, so it has every acknowledged write.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/kvorum/kvorum/host"
@@ -50,6 +51,11 @@ func serve(args []string) error {
 	var cfg host.Config
 	fs := flag.NewFlagSet("serve", flag.ExitOnError)
 	cfg.AddFlags(fs)
+	fs.Func("peer-cn", "comma-separated common `names` of the members' certificates; required "+
+		"with --trusted-ca-file", func(names string) error {
+		cfg.TLS.PeerCNs = strings.Split(names, ",")
+		return nil
+	})
 	cfg.AddArchiveFlags(fs, nil)
 	fs.DurationVar(&cfg.RestoreTestInterval, "restore-test-interval", 24*time.Hour,
 		"time between restore tests of --archive; a negative value disables them")

@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strconv"
 	"time"
@@ -16,7 +17,8 @@ import (
 // Application versions. Add one whenever apply changes, and keep the behavior of the earlier ones.
 const (
 	extendVersion = 2 // adds the command "extend"
-	latestVersion = extendVersion
+	timersVersion = 3 // expires jobs with timers instead of the index in deadlines.go
+	latestVersion = timersVersion
 )
 
 // maxVisibility bounds a visibility timeout.
@@ -36,7 +38,8 @@ type job struct {
 	Payload  string
 	Attempts int
 	// Receipt identifies the latest delivery. It increases, so it can serve as a fencing token.
-	Receipt uint64
+	Receipt  uint64
+	Deadline int64 // in Unix nanoseconds
 }
 
 // stats holds the queue's counters.
@@ -47,9 +50,10 @@ type stats struct {
 
 // Key prefixes. Numbers in keys are big-endian, so that scans return them in order.
 const (
-	readyPrefix  = 'r' // ID: job
-	leasedPrefix = 'l' // receipt: job
-	statsPrefix  = 's' // stats
+	readyPrefix    = 'r' // ID: job
+	leasedPrefix   = 'l' // receipt: job
+	deadlinePrefix = 'd' // deadline, receipt: receipt
+	statsPrefix    = 's' // stats
 )
 
 func key(prefix byte, numbers ...uint64) []byte {
@@ -95,6 +99,8 @@ func apply(b *host.Batch, data []byte) (_ []byte, err error) {
 		(c.Visibility <= 0 || c.Visibility > maxVisibility):
 		err = fmt.Errorf("visibility timeout %v: expected a positive duration up to %v",
 			c.Visibility, maxVisibility)
+	case (c.Op == "dequeue" || c.Op == "extend") && b.Time().IsZero():
+		err = errors.New("the group has no timestamps yet: start all members")
 	case c.Op == "enqueue":
 		j.ID = q.newID()
 		q.makeReady(job{ID: j.ID, Payload: c.Payload})
@@ -102,8 +108,10 @@ func apply(b *host.Batch, data []byte) (_ []byte, err error) {
 		j, err = q.dequeue(c.Visibility)
 	case c.Op == "ack":
 		_, err = q.endLease(c.Receipt)
-	case c.Op == "expire":
+	case c.Op == "expire" && c.Receipt != 0 && b.Version() >= timersVersion:
 		err = q.expire(c.Receipt)
+	case c.Op == "expire":
+		err = q.expireOverdue()
 	case c.Op == "extend" && b.Version() >= extendVersion:
 		err = q.extend(c.Receipt, c.Visibility)
 	default:
@@ -139,18 +147,24 @@ func (q *queue) dequeue(visibility time.Duration) (job, error) {
 		j.Attempts, j.Receipt = j.Attempts+1, q.newID()
 		q.Delete(k)
 		q.Ready--
-		return j, q.lease(j, visibility)
+		return q.lease(j, visibility)
 	}
 	return job{}, nil
 }
 
 // lease stores a leased job, and sets the timer that makes it ready again.
-func (q *queue) lease(j job, visibility time.Duration) error {
+func (q *queue) lease(j job, visibility time.Duration) (job, error) {
+	// The command's replicated timestamp is the same on all members, unlike the local clock.
+	deadline := q.Time().Add(visibility)
+	j.Deadline = deadline.UnixNano()
 	q.Set(key(leasedPrefix, j.Receipt), encode(j))
 	q.Leased++
-	// The command's replicated timestamp is the same on all members, unlike the local clock.
-	return q.Schedule(timerName(j.Receipt), q.Time().Add(visibility),
-		encode(command{Op: "expire", Receipt: j.Receipt}))
+	if q.Version() < timersVersion {
+		q.Set(deadlineKey(j), encode(j.Receipt))
+		return j, nil
+	}
+	expire := command{Op: "expire", Receipt: j.Receipt}
+	return j, q.Schedule(timerName(j.Receipt), deadline, encode(expire))
 }
 
 func timerName(receipt uint64) string { return strconv.FormatUint(receipt, 10) }
@@ -163,6 +177,7 @@ func (q *queue) endLease(receipt uint64) (job, error) {
 			"acknowledged, or its visibility timeout has expired", receipt)
 	}
 	q.Delete(key(leasedPrefix, receipt))
+	q.Delete(deadlineKey(j))
 	q.Cancel(timerName(receipt))
 	q.Leased--
 	return j, nil
@@ -174,7 +189,8 @@ func (q *queue) extend(receipt uint64, visibility time.Duration) error {
 	if err != nil {
 		return err
 	}
-	return q.lease(j, visibility)
+	_, err = q.lease(j, visibility)
+	return err
 }
 
 // expire makes a job ready again.

@@ -3,10 +3,16 @@ package main
 import (
 	"context"
 	"math"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/examples/jobqueue/queuepb"
 	"github.com/kvorum/kvorum/host"
@@ -18,8 +24,10 @@ const maxWait = 2 * time.Second
 // configure makes cfg a member of the job queue.
 func configure(cfg *host.Config, state *host.Disk) {
 	cfg.State, cfg.ServeBackups = state, true
-	// The client sends raw commands, which a program with its own service must permit.
-	cfg.Authorize = func(context.Context, string) error { return nil }
+	cfg.Authorize = authorize(cfg.TLS.PeerCNs)
+	cfg.WhileLeader = func(ctx context.Context, m *host.Member) error {
+		return pollDeadlines(ctx, m, state)
+	}
 	cfg.RestoreTestState = func() host.State { return newQueue(state.MaxVersion) }
 	cfg.Services = func(m *host.Member, r grpc.ServiceRegistrar) {
 		s := &server{member: m, state: state}
@@ -29,6 +37,22 @@ func configure(cfg *host.Config, state *host.Disk) {
 				func(n stats) int { return n.Ready }),
 			s.gauge("jobqueue_leased_jobs", "Number of jobs that workers are processing.",
 				func(n stats) int { return n.Leased }))
+	}
+}
+
+// authorize permits raw commands and queries, which the client sends. With --peer-cn, only a
+// member's certificate permits administration and backups.
+func authorize(peerCNs []string) func(context.Context, string) error {
+	return func(ctx context.Context, method string) error {
+		if len(peerCNs) == 0 || strings.HasPrefix(method, "/kvorum.host.v1.Host/") {
+			return nil
+		}
+		caller, _ := peer.FromContext(ctx) // --peer-cn requires a certificate from every caller
+		certificate := caller.AuthInfo.(credentials.TLSInfo).State.PeerCertificates[0]
+		if !slices.Contains(peerCNs, certificate.Subject.CommonName) {
+			return status.Error(codes.PermissionDenied, "a member's certificate is required")
+		}
+		return nil
 	}
 }
 
