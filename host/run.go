@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/util/logqueue"
 )
@@ -13,6 +14,10 @@ import (
 // errForcedExit is returned by Run after a second signal.
 var errForcedExit = errors.New("received a second signal; exiting without a graceful shutdown " +
 	"(acknowledged writes are safe in the Raft log)")
+
+// repeatedSignalWindow is the time within which further signals count as the first one. GNU timeout
+// and some supervisors signal both the process and its process group.
+const repeatedSignalWindow = 500 * time.Millisecond
 
 // Run opens a member and blocks until it stops or the process receives SIGINT or SIGTERM. It
 // returns nil after a clean shutdown on a signal, and if the member is removed from its group while
@@ -22,7 +27,7 @@ var errForcedExit = errors.New("received a second signal; exiting without a grac
 // immediately. The member is then not closed, and the process must exit.
 //
 // Run records the name of the main package in DataDir/ID.program, and fails if it finds the data of
-// another program.
+// another program. Nor does it join the group of another program, except as a learner.
 func Run(cfg Config) error {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
@@ -60,10 +65,14 @@ func runUntilSignal(
 		log.Info("shutting down; send the signal again to exit immediately", "signal", s.String())
 		close(stop)
 	}
-	select {
-	case err := <-result:
-		return err
-	case <-signals:
-		return errForcedExit
+	for first := time.Now(); ; {
+		select {
+		case err := <-result:
+			return err
+		case <-signals:
+			if time.Since(first) >= repeatedSignalWindow {
+				return errForcedExit
+			}
+		}
 	}
 }

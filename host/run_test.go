@@ -6,6 +6,7 @@ import (
 	"os"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/grpc/test/bufconn"
@@ -45,6 +46,7 @@ func TestSecondSignalEndsRun(t *testing.T) {
 				open := func() (*Member, error) { return m, nil }
 				go func() { result <- runUntilSignal(cfg.Logger, signals, open) }()
 				signals <- os.Interrupt
+				signals <- os.Interrupt // the same one, sent to the process group
 				if synctest.Wait(); len(result) > 0 || m.IsLeader() {
 					t.Error("the first signal did not begin a graceful shutdown")
 				}
@@ -52,6 +54,7 @@ func TestSecondSignalEndsRun(t *testing.T) {
 					close(state.released)
 				} else {
 					defer close(state.released)
+					time.Sleep(repeatedSignalWindow)
 					signals <- os.Interrupt
 				}
 				if err := <-result; !errors.Is(err, want) {
