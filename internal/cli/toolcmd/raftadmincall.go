@@ -152,7 +152,8 @@ func (c *Call) explain(err error) error {
 		hint = ": run \"kvorum raftadmin " + target + " stats\" to get latest_configuration_index"
 	case status.Code(err) == codes.Unimplemented:
 		hint = ": the server does not implement this RaftAdmin method"
-	case status.Code(err) == codes.PermissionDenied, strings.Contains(text, "user name is empty"):
+	// An application on package host has no users, and its errors name their own remedy.
+	case strings.HasSuffix(text, "permission denied"), strings.Contains(text, "user name is empty"):
 		hint = ": pass --user with a user that has the root role"
 	}
 	return fmt.Errorf("%s: %w%s", SnakeCase(string(c.Method.Name())), err, hint)

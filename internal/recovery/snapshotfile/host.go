@@ -94,8 +94,8 @@ func SaveHost(
 		case ctx.Err() != nil:
 			err = context.Cause(ctx)
 		case status.Code(err) == codes.Unimplemented:
-			err = errors.New("the server supports no backups: check --endpoints, or rebuild the " +
-				"application with a newer version of package host")
+			err = errors.New("the server supports no backups: set --endpoints to a member's " +
+				"--address, not to the port of its clients")
 		}
 		return err
 	})
