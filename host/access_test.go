@@ -2,6 +2,7 @@ package host_test
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"log/slog"
 	"net"
@@ -265,5 +266,15 @@ func TestIneffectiveSecuritySettingsAreRejected(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: %v", want, err)
 		}
+	}
+}
+
+func TestAccessFlags(t *testing.T) {
+	var cfg host.Config
+	fs := flag.NewFlagSet("", flag.PanicOnError)
+	cfg.AddAccessFlags(fs)
+	_ = fs.Parse(strings.Fields("--client-listen :1 --monitoring-listen :2 --peer-cn a,b"))
+	if cfg.ClientListen != ":1" || cfg.MonitoringListen != ":2" || len(cfg.TLS.PeerCNs) != 2 {
+		t.Errorf("%+v", cfg)
 	}
 }

@@ -109,7 +109,8 @@ func (m *Member) stamp(ctx context.Context, b []byte) ([]byte, error) {
 	switch {
 	case l.Versions().Level > 0:
 		if err := m.clock.AwaitCheck(ctx); err != nil {
-			return nil, err
+			return nil, fmt.Errorf("the command was not proposed, because this member has not "+
+				"reached a quorum since it started: %w", err)
 		}
 		return hoststate.AppendStamp(b, m.clock.Now(), uint64(term)), nil
 	case term != 0:
@@ -170,6 +171,19 @@ func resultOf(answer *session.Reply, err error, numbered bool) ([]byte, Index, e
 func (m *Member) Read(ctx context.Context, read func()) (err error) {
 	defer m.panics.contain(ctx, "read callback", &err)
 	return m.readLinearizable(ctx, read)
+}
+
+// ReadKeys is Read for an OnDisk state: it calls read with a snapshot of the keys that includes
+// every write acknowledged before the call. Commands continue meanwhile. It returns the error of
+// Read or of Disk.View, which includes that of read.
+func (m *Member) ReadKeys(ctx context.Context, read func(*Reader) error) error {
+	d, ok := m.cfg.State.(*Disk)
+	if !ok {
+		return errors.New("host: ReadKeys requires an OnDisk state: use Read")
+	}
+	var viewErr error
+	err := m.Read(ctx, func() { viewErr = d.View(read) })
+	return cmp.Or(err, viewErr)
 }
 
 func (m *Member) readLinearizable(ctx context.Context, read func()) error {

@@ -43,6 +43,7 @@ func (m *Member) createComponents() {
 		Self: m.self(), Join: m.cfg.Join, Learner: m.cfg.Learner, Dir: m.dir,
 		Expect: m.cfg.expectedMembers(), Versions: m.cfg.firstVersions(), Snapshot: snapshot,
 		Found: m.startFounder, Started: m.started, Client: &m.client, Logger: m.cfg.Logger,
+		Program: m.cfg.votingProgram(),
 		WithIdentity: func(f func(*datadir.Identity) error) error {
 			m.mu.Lock()
 			defer m.mu.Unlock()

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -215,6 +216,7 @@ type Config struct {
 	LookupHost func(ctx context.Context, host string) ([]string, error)
 
 	archiveFlags *archiveFlags // set by AddArchiveFlags
+	program      string        // set by Run
 	test         testSettings  // set by package hosttest and by tests
 }
 
@@ -254,9 +256,26 @@ func (t TLS) options(log *slog.Logger) tlsconfig.Options {
 // AddFlags defines command-line flags that set the fields of c. The first four match those of
 // raft-grpc-example. A flag that fs already has is left to the application, so define the
 // application's flags first: package flag panics if a name is defined again.
-func (c *Config) AddFlags(fs *flag.FlagSet) {
+func (c *Config) AddFlags(fs *flag.FlagSet) { addMissingFlags(fs, c.addFlags) }
+
+// AddAccessFlags defines --client-listen, --monitoring-listen and --peer-cn, which set
+// ClientListen, MonitoringListen and TLS.PeerCNs. Like AddFlags, it skips a flag that fs has.
+func (c *Config) AddAccessFlags(fs *flag.FlagSet) {
+	addMissingFlags(fs, func(fs *flag.FlagSet) {
+		fs.StringVar(&c.ClientListen, "client-listen", c.ClientListen,
+			"listen `address` for the application's clients; --address then serves only members "+
+				"and operators")
+		fs.StringVar(&c.MonitoringListen, "monitoring-listen", c.MonitoringListen,
+			"listen `address` for /metrics and /readyz, without TLS")
+		fs.Func("peer-cn", "comma-separated common `names` of the members' certificates",
+			setList(&c.TLS.PeerCNs))
+	})
+}
+
+// addMissingFlags adds those of the flags from define that fs does not have.
+func addMissingFlags(fs *flag.FlagSet, define func(*flag.FlagSet)) {
 	own := flag.NewFlagSet("", flag.PanicOnError)
-	c.addFlags(own)
+	define(own)
 	own.VisitAll(func(f *flag.Flag) {
 		if fs.Lookup(f.Name) == nil {
 			fs.Var(f.Value, f.Name, f.Usage)
@@ -272,12 +291,7 @@ func (c *Config) addFlags(fs *flag.FlagSet) {
 		}
 		fs.StringVar(field, name, *field, usage)
 	}
-	list := func(field *[]string, name, usage string) {
-		fs.Func(name, usage, func(value string) error {
-			*field = splitList(value)
-			return nil
-		})
-	}
+	list := func(field *[]string, name, usage string) { fs.Func(name, usage, setList(field)) }
 	text(&c.ID, "raft_id", "", "unique name of this member (required)")
 	text(&c.Address, "address", DefaultAddress,
 		"host:port at which other members and clients reach this member")
@@ -305,6 +319,14 @@ func (c *Config) addFlags(fs *flag.FlagSet) {
 	text(&c.TLS.CRLFile, "crl-file", "", "certificate revocation list file")
 	list(&c.TLS.AllowedCNs, "allowed-cn",
 		"comma-separated common `names` allowed in the certificates of clients and members")
+}
+
+// setList returns the function of a flag whose value is a comma-separated list.
+func setList(field *[]string) func(string) error {
+	return func(value string) error {
+		*field = splitList(value)
+		return nil
+	}
 }
 
 // splitList splits a comma-separated list. It accepts the multi:/// prefix that clients use.
@@ -376,6 +398,13 @@ func (c Config) validate() error {
 	if c.ID == "" {
 		return errors.New("flag --raft_id is required: give this member a unique name, such as " +
 			"--raft_id a (in a program, set Config.ID)")
+	}
+	// After "--raft_id $EMPTY", package flag takes the next flag for the value, and stops parsing.
+	for _, name := range []string{c.ID, filepath.Base(c.DataDir)} {
+		if strings.HasPrefix(name, "--") {
+			return fmt.Errorf("the value of --raft_id or --raft_data_dir is the flag %s: check "+
+				"for a missing value, such as an empty variable", name)
+		}
 	}
 	alone := hoststate.MemberTable{Peers: []hoststate.Peer{{Name: c.ID, Address: c.Address}}}
 	if err := alone.Check(); err != nil {

@@ -40,7 +40,8 @@ func (c Config) validateReplica() error {
 func (c Config) validateTLS() error {
 	if c.Authorize != nil && c.TLS.TrustedCAFile != "" && len(c.TLS.PeerCNs) == 0 {
 		return errors.New("host: any trusted certificate could act as a member and bypass " +
-			"Config.Authorize: list the common names of the members' certificates in TLS.PeerCNs")
+			"Config.Authorize: list the common names of the members' certificates in TLS.PeerCNs " +
+			"(--peer-cn)")
 	}
 	if err := cmp.Or(c.TLS.validateCertificate(), c.TLS.validatePeers()); err != nil {
 		return err

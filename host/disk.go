@@ -34,9 +34,9 @@ type Disk struct {
 }
 
 // View calls read with a consistent snapshot of the state, which remains valid until read returns.
-// Called inside Member.Read, the snapshot is linearizable. Otherwise it is as recent as that of
-// Member.ReadStale, so the apply function should not call View. View returns the error from read,
-// joined with any disk error.
+// The snapshot is as recent as that of Member.ReadStale, so the apply function should not call
+// View. For a linearizable one, use Member.ReadKeys. View returns the error from read, joined with
+// any disk error.
 func (d *Disk) View(read func(*Reader) error) error {
 	m := d.m.Load()
 	if m == nil {

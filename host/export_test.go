@@ -24,3 +24,6 @@ func AtLevel(level uint64, cfg Config) Config {
 	cfg.test.missingLevels = hoststate.FeatureLevel - level
 	return cfg
 }
+
+// OpenAs opens a member as Run does in the named program.
+var OpenAs = openAs

@@ -3,6 +3,7 @@ package host_test
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"log/slog"
@@ -298,5 +299,62 @@ func TestApplicationHandlerForMetrics(t *testing.T) {
 				t.Errorf("%s: %v, %v, want status %d", pattern, resp, err, want)
 			}
 		})
+	}
+}
+
+func TestJoinSkipsAnotherProgramAndTheClientsPort(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t)
+		open := func(program, name string, cfg host.Config) *host.Member {
+			cfg.State = g.state(name)
+			m, err := host.OpenAs(program, g.network.Config(name, cfg))
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { _ = m.Close() })
+			return m
+		}
+		a := open("warehouse", "a", host.Config{
+			Bootstrap: true, ClientListener: g.network.Listen("public"), Logger: g.logger("a"),
+		})
+		for name, c := range map[string]struct{ program, join, want string }{
+			"b": {"seats", "a:1", "another program, warehouse"},
+			"c": {"warehouse", "public:1", "only the application's clients"},
+		} {
+			log, found := watchLog(c.want)
+			m := open(c.program, name, host.Config{Join: []string{c.join}, Logger: log})
+			time.Sleep(5 * time.Second)
+			if len(found) == 0 || wait.IsClosed(m.Started()) {
+				t.Errorf("%s has joined, or has not logged %q", name, c.want)
+			}
+		}
+		if err := a.Add(within(t), "b", "b:1"); err != nil {
+			t.Errorf("a renamed program: %v", err)
+		}
+		for name, program := range map[string]string{"d": "warehouse", "e": "reports", "f": ""} {
+			cfg := host.Config{Join: []string{"a:1"}, Learner: name == "e", Logger: g.logger(name)}
+			if err := open(program, name, cfg).WaitReady(within(t)); err != nil {
+				t.Errorf("program %q: %v", program, err)
+			}
+		}
+	})
+}
+
+func TestFlagThatIsTakenForAValueIsRejected(t *testing.T) {
+	for _, line := range []string{
+		"--raft_id --address a:1", "--raft_id a --raft_data_dir --raft_bootstrap",
+	} {
+		g := newGroup(t)
+		cfg := g.network.Config("a", host.Config{State: g.state("a")})
+		fs := flag.NewFlagSet("", flag.PanicOnError)
+		cfg.AddFlags(fs)
+		_ = fs.Parse(strings.Fields(line))
+		m, err := host.Open(cfg)
+		if err == nil {
+			_ = m.Close()
+		}
+		if !strings.Contains(fmt.Sprint(err), "missing value") {
+			t.Errorf("%s: %v", line, err)
+		}
 	}
 }

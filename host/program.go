@@ -28,6 +28,7 @@ func runningProgram() string {
 // openAs opens a member, and records the program beside its data. All programs have the same
 // default DataDir, so one could otherwise apply the commands of another.
 func openAs(program string, cfg Config) (*Member, error) {
+	cfg.program = program
 	if program == "" || cfg.FS != nil {
 		return Open(cfg)
 	}
@@ -63,4 +64,12 @@ func checkProgram(program, data string) error {
 			"--raft_data_dir, or delete %s if the program was only renamed", data, writer, record)
 	}
 	return nil
+}
+
+// votingProgram returns the name of the program that all voters must run, or "" if any will do.
+func (c *Config) votingProgram() string {
+	if c.Learner || c.SkipDivergenceCheck {
+		return ""
+	}
+	return c.program
 }

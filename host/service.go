@@ -28,6 +28,9 @@ func (s service) Hello(ctx context.Context, _ *hostpb.HelloRequest) (*hostpb.Hel
 		resp.Expect, resp.Level, resp.Version = uint32(expect), first.Level, first.Version
 		_ = grpc.SetHeader(ctx, metadata.Pairs(probe.InitialDataKey, s.m.joiner.InitialData()))
 	}
+	if program := s.m.cfg.votingProgram(); program != "" {
+		_ = grpc.SetHeader(ctx, metadata.Pairs(probe.ProgramKey, program))
+	}
 	if s.m.replicaOrNil() != nil {
 		resp.Cluster = s.m.identity.Cluster
 	}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/host"
 	"github.com/kvorum/kvorum/host/hostclient"
@@ -200,6 +202,27 @@ func TestContextInterruptsAReadThatWaitsForASnapshot(t *testing.T) {
 		}
 		if _, err := m.Propose(within(t), []byte("1")); err != nil { // no read has kept the lock
 			t.Error(err)
+		}
+	})
+}
+
+func TestReadKeysIsLinearizable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newJournals(t, journal.onDisk)
+		g.runAll(journal{}, "a", "b", "x")
+		g.propose("a", "first")
+		var text string
+		read := func(r *host.Reader) error {
+			text = string(r.Get([]byte("text")))
+			return errEnough
+		}
+		x := g.members["x"]
+		if err := x.ReadKeys(t.Context(), read); !errors.Is(err, errEnough) || text != "first;" {
+			t.Errorf("read %q: %v", text, err)
+		}
+		g.isolate("x")
+		if err := x.ReadKeys(t.Context(), read); status.Code(err) != codes.Unavailable {
+			t.Errorf("without a quorum: %v", err)
 		}
 	})
 }

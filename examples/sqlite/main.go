@@ -27,6 +27,7 @@ func main() {
 		},
 	}
 	cfg.AddFlags(flag.CommandLine)
+	cfg.AddAccessFlags(flag.CommandLine)
 	cfg.AddArchiveFlags(flag.CommandLine, nil)
 	flag.Parse()
 	if err := host.Run(cfg); err != nil {

@@ -32,6 +32,8 @@ type Config struct {
 	Self    hoststate.Peer
 	Join    []string
 	Learner bool
+	// Program, if set, keeps the member out of the group of a program with another name.
+	Program string
 	// Expect is the size of the group that the member may found, or 0. Versions are the highest at
 	// which that group may start.
 	Expect   int
@@ -158,7 +160,10 @@ func (j *Joiner) probeJoinAddresses() (all []contact) {
 		if r.ID() == j.cfg.Self.ID {
 			return
 		}
-		if r.Err == nil {
+		if err := j.checkEligible(r); err != nil {
+			c.Hello, c.Err = nil, err
+		}
+		if c.Err == nil {
 			ctx, cancel := context.WithTimeout(j.ctx, probe.CallTimeout)
 			defer cancel()
 			c.Err = j.cfg.Client.Call(r.Endpoint, func(h hostpb.HostClient) (err error) {
@@ -172,6 +177,21 @@ func (j *Joiner) probeJoinAddresses() (all []contact) {
 	})
 	slices.SortFunc(all, func(a, b contact) int { return cmp.Compare(a.Dial, b.Dial) })
 	return all
+}
+
+// checkEligible fails for a response from a port through which this member must not join.
+func (j *Joiner) checkEligible(r probe.Result) error {
+	switch {
+	case r.Err != nil:
+	case r.ID() == 0:
+		return errors.New("this port serves only the application's clients: list the member's " +
+			"--address in --join")
+	case j.cfg.Program != "" && r.Program != "" && r.Program != j.cfg.Program:
+		return fmt.Errorf("this address belongs to another program, %s: correct --join or, if the "+
+			"program was only renamed, add %q with \"kvorum raftadmin MEMBER add_voter\"",
+			r.Program, j.cfg.Self.Name)
+	}
+	return nil
 }
 
 // selectGroup returns the contacts in the group to join, if any. If an address has been taken by a

@@ -28,8 +28,11 @@ const (
 	PollInterval = 100 * time.Millisecond
 )
 
-// InitialDataKey is the key of the fingerprint in the response header of Hello.
-const InitialDataKey = "kvorum-initial-data"
+// The keys of Result.InitialData and Result.Program in the response header of Hello.
+const (
+	InitialDataKey = "kvorum-initial-data"
+	ProgramKey     = "kvorum-program-bin"
+)
 
 // Client connects to other members. It is safe for concurrent use.
 type Client struct {
@@ -57,7 +60,9 @@ type Result struct {
 	Hello *hostpb.HelloResponse
 	// InitialData is the fingerprint of a founder's data, or "".
 	InitialData string
-	Err         error
+	// Program is the name of the member's main package, or "".
+	Program string
+	Err     error
 }
 
 // ID returns the ID of the member that responded, or 0.
@@ -103,6 +108,7 @@ func (c *Client) Hello(ctx context.Context, at Endpoint) Result {
 		var header metadata.MD
 		r.Hello, err = h.Hello(ctx, &hostpb.HelloRequest{}, grpc.Header(&header))
 		r.InitialData = strings.Join(header.Get(InitialDataKey), "")
+		r.Program = strings.Join(header.Get(ProgramKey), "")
 		return err
 	})
 	return r
