@@ -30,7 +30,7 @@ var emptyFlags = []string{
 // prefix, a value, or the arguments of another program.
 var emptyArguments = []string{
 	"get", "put", "del", "watch", "history", "export", "grant-permission", "revoke-permission",
-	"check", "config",
+	"check", "config", "raftadmin",
 }
 
 // runsProgram lists the commands that run the program after "--", but also work without one. They

@@ -49,7 +49,7 @@ func TestOnlyListedCommandsAcceptAnEmptyArgument(t *testing.T) {
 		}
 	})
 	const want = "check,check config,del,elect,elector,elector guard,get,history,lock," +
-		"migrate check,put,role get,role grant-permission,role revoke-permission," +
+		"migrate check,put,raftadmin,role get,role grant-permission,role revoke-permission," +
 		"subtree export,user get,watch"
 	accepted = slices.DeleteFunc(accepted, func(path string) bool {
 		return strings.HasPrefix(path, "keys ") || strings.HasPrefix(path, "tools ")
@@ -70,6 +70,9 @@ func TestAccidentalInputIsAUsageError(t *testing.T) {
 		{"get k", "", "KVORUM_ENDPOINTS is empty"},
 		{"txn -f EMPTY", "", "--file is empty"},
 		{"cluster drain EMPTY", "", "argument 1 is empty"},
+		{"raftadmin EMPTY state", "", "TARGET is empty"},
+		{"raftadmin a:1 remove_server EMPTY 0", "", "id is empty"},
+		{"raftadmin a:1 apply_log EMPTY", "", "data is empty"},
 		{"lock l EMPTY", "", "COMMAND is empty"},
 		{"elect e EMPTY", "", "PROPOSAL is empty"},
 		{"user add u --no-password --new-user-password=p", "", "cannot be combined"},

@@ -91,7 +91,10 @@ func raftadminCommandsHelp() string {
 }
 
 func raftadminArgs(cmd *cobra.Command, args []string) error {
-	if len(args) >= 2 {
+	switch {
+	case len(args) > 0 && args[0] == "":
+		return usage.Errorf("TARGET is empty: specify the address of a member")
+	case len(args) >= 2:
 		return nil
 	}
 	return usage.Errorf("raftadmin requires TARGET and COMMAND, got %q; the commands are %s (see "+

@@ -112,6 +112,11 @@ func NewRequest(m protoreflect.MethodDescriptor, args []string) (proto.Message, 
 	}
 	req := dynamicpb.NewMessage(m.Input())
 	for i, text := range args {
+		// The original requires every argument, so its users pass "" for those that they omit.
+		mayBeEmpty := i >= least || (m.Name() == "LeadershipTransferToServer" && i > 0)
+		if text == "" && !mayBeEmpty {
+			return nil, usage.Errorf("%s is empty: specify a value", fields[i].Name())
+		}
 		v, err := fieldValue(fields[i], text)
 		if err != nil {
 			return nil, err

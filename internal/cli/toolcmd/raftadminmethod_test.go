@@ -31,3 +31,11 @@ func TestRequests(t *testing.T) {
 		}
 	}
 }
+
+func TestEmptyArgumentsOfTheOriginalAreAccepted(t *testing.T) {
+	for _, name := range []string{"apply_log", "leadership_transfer_to_server"} {
+		if _, err := NewRequest(Methods()[name], []string{"x", ""}); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
