@@ -99,7 +99,7 @@ func isLocal(ctx context.Context) bool {
 		return true
 	case *net.TCPAddr:
 		to, ok := caller.LocalAddr.(*net.TCPAddr)
-		return from.IP.IsLoopback() || ok && from.IP.Equal(to.IP)
+		return from.IP.IsLoopback() || (ok && from.IP.Equal(to.IP))
 	}
 	return false
 }

@@ -201,7 +201,8 @@ func (m *Member) readLinearizable(ctx context.Context, read func()) error {
 func (m *Member) readLocal(ctx context.Context, read func()) error {
 	var notServing error
 	err := m.state.Read(ctx, func() {
-		if notServing = m.state.Host().CheckServing(); notServing == nil {
+		notServing = m.state.Host().CheckServing()
+		if notServing == nil {
 			read()
 		}
 	})

@@ -130,8 +130,8 @@ func TestLostCampaignKeepsALaterCampaignWithTheSameValue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cluster := openFaulty(t, loseRequest)
 		value := []byte("hostname")
-		startCall(t, s, func(s *Session, ctx context.Context, name string, _ []byte) (*Turn, error) {
-			return s.Campaign(ctx, name, value)
+		startCall(t, s, func(s *Session, ctx context.Context, n string, _ []byte) (*Turn, error) {
+			return s.Campaign(ctx, n, value)
 		})()
 		put := &pb.PutRequest{Key: s.newTurn("l").Key, Value: value, Lease: s.Lease()}
 		_, _ = cluster.store.Txn(t.Context(), &pb.TxnRequest{Success: []*pb.RequestOp{putOp(put)}})

@@ -35,6 +35,6 @@ func TestStateLockExcludesReadersThatMayGiveUp(t *testing.T) {
 	}
 	all.Wait()
 	if first != 8000 || len(l.waiting) > 0 || !l.tryLock() {
-		t.Errorf("after %d writes, %d readers are waiting, or one has the lock", first, len(l.waiting))
+		t.Errorf("%d writes, %d waiting readers, or a leaked lock", first, len(l.waiting))
 	}
 }
