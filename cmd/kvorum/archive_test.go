@@ -48,7 +48,7 @@ func TestArchiveAndRestore(t *testing.T) {
 		"no problems found": {"verify", place},
 		"removed 0 objects": {"prune", place},
 		"would remove 0":    {"prune", place, "--dry-run"},
-		`"to_revision":3`:   {"ls", place, "-o", "json"},
+		`"to_revision":3`:   {"list", place, "-o", "json"},
 		`[]`:                {"verify", place, "-o", "json"},
 		`"dry_run":false`:   {"prune", place, "-o", "json"},
 	} {

@@ -14,7 +14,8 @@ import (
 func etcdDirectory(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "data")
-	from := filepath.Join("..", "..", "internal", "migration", "etcddir", "testdata", "3.7.3")
+	from := filepath.Join("..", "..", "internal", "feature", "migration", "etcddir", "testdata",
+		"3.7.3")
 	if err := os.CopyFS(dir, os.DirFS(from)); err != nil {
 		t.Fatal(err)
 	}

@@ -22,8 +22,8 @@ var commandInText = regexp.MustCompile(
 // memberPackages are the directories below internal/ whose messages are printed by a member, under
 // the names serve and etcd.
 var memberPackages = []string{
-	"cluster/bootstrap", "cluster/membership", "cluster/statefulset", "node", "node/config",
-	"node/daemon", "server",
+	"cluster/bootstrap", "cluster/membership", "feature/pki", "lifecycle", "member", "node",
+	"node/config", "node/daemon",
 }
 
 // TestSuggestedCommandLinesParse checks each command line in a message against the command that it

@@ -14,7 +14,7 @@ const (
 
 	lostQuorumRemedy = "start the other members or, if their data is lost, run \"kvorum recover\""
 	lastCopyRemedy   = "to bring this data back, see \"kvorum recover --help\"; if it is no " +
-		"longer needed, see \"kvorum set-aside --help\" (in a pod, use --at-restart)"
+		"longer needed, see \"kvorum set-aside --help\", which also covers pods"
 	autopilotQuorumRemedy = "no member with a quorum has responded. Autopilot never forces a new " +
 		"cluster: check that every member's volume is mounted, restart those that started " +
 		"without it, and start the others. Only if a majority has permanently lost its data, " +
