@@ -11,10 +11,11 @@ import (
 
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/secret"
-	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // User holds the credentials for a cluster that has authentication enabled.
@@ -81,13 +82,15 @@ func AskPassword(cmd *cobra.Command, prompt, flag string) (string, error) {
 		}
 		return string(b), nil
 	}
+	// Decoding comes first, because a line of UTF-16 does not end at the byte of a line feed.
+	text := transform.NewReader(in, unicode.BOMOverride(transform.Nop))
 	line, err := procgroup.Interruptible(cmd.Context(), func() (string, error) {
-		return bufio.NewReader(io.LimitReader(in, maxPasswordBytes)).ReadString('\n')
+		return bufio.NewReader(io.LimitReader(text, maxPasswordBytes)).ReadString('\n')
 	})
 	if err != nil && err != io.EOF {
 		return "", fmt.Errorf("failed to read the password: %w", err)
 	}
-	if len(textutil.DecodeBOM([]byte(line))) == 0 {
+	if line == "" {
 		return "", usage.Errorf("no password was provided: use --%s or standard input", flag)
 	}
 	return secret.FromText([]byte(line)), nil
