@@ -129,6 +129,11 @@ func TestEnvironmentFile(t *testing.T) {
 	match(t, fmt.Sprintf("%q %v", pairs, err), `^\["B=x y" "A=2" "C=ab"\] <nil>`)
 	_, err = parseEnvironment("A=1\nB")
 	match(t, fmt.Sprint(err), "line 2")
+
+	for _, marked := range []string{"\ufeffA=1\n", "\xff\xfeA\x00=\x001\x00"} {
+		_, err = ReadEnvironmentFile(write(t, filepath.Join(t.TempDir(), "etcd.env"), marked))
+		match(t, fmt.Sprint(err), "byte order mark")
+	}
 }
 
 func TestProcess(t *testing.T) {

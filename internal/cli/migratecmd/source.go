@@ -1,6 +1,7 @@
 package migratecmd
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/util/bounded"
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // maxSourceBytes limits a manifest, an environment file, a configuration file, and the command line
@@ -48,6 +50,11 @@ func ReadEnvironmentFile(name string) ([]string, error) {
 	data, err := readSource(name)
 	if err != nil {
 		return nil, err
+	}
+	// systemd drops the variable after the mark, so a check of the decoded file could mislead.
+	if !bytes.Equal(textutil.DecodeBOM(data), data) {
+		return nil, fmt.Errorf("%s starts with a byte order mark, which systemd does not skip: "+
+			"save it as UTF-8 without the mark", name)
 	}
 	pairs, err := parseEnvironment(string(data))
 	if err != nil {
