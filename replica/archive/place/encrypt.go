@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/util/bounded"
 	"github.com/kvorum/kvorum/internal/util/secret"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -66,7 +67,7 @@ func withEncryption(store archive.Store, keyFile string) (archive.Store, error) 
 	if err != nil {
 		return nil, fmt.Errorf("failed to read the key file: %w", err)
 	}
-	file, err := secret.ParseKeyFile(string(text))
+	file, err := secret.ParseKeyFile(string(textutil.DecodeBOM(text)))
 	if err != nil {
 		return nil, fmt.Errorf("key file %s: %w", keyFile, err)
 	}

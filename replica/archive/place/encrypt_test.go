@@ -164,3 +164,17 @@ func TestKeyFileCanForbidUnencryptedObjects(t *testing.T) {
 		t.Errorf("an encrypted object: got %q and %v", got, err)
 	}
 }
+
+// TestKeyFileInUTF16 uses the file that "age-keygen > FILE" writes in Windows PowerShell.
+func TestKeyFileInUTF16(t *testing.T) {
+	key, err := age.GenerateX25519Identity()
+	must(t, err)
+	text := "\xff\xfe"
+	for _, c := range "# created: today\r\n" + key.String() + "\r\n" {
+		text += string(c) + "\x00"
+	}
+	file := filepath.Join(t.TempDir(), "key")
+	replaceFile(t, file, text)
+	_, err = Open(t.TempDir(), file, true)
+	must(t, err)
+}

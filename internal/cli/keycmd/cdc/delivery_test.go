@@ -137,3 +137,13 @@ func FuzzAddHeader(f *testing.F) {
 		}
 	})
 }
+
+func TestHeaderFileWithByteOrderMark(t *testing.T) {
+	h := headers{file: filepath.Join(t.TempDir(), "headers")}
+	if err := os.WriteFile(h.file, []byte("\ufeffX-Key: a\r\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := h.load(); err != nil || got.Get("X-Key") != "a" {
+		t.Errorf("got %v, %v", got, err)
+	}
+}

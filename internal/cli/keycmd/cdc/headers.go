@@ -13,6 +13,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/kvorum/kvorum/internal/util/bounded"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // headers are the additional request headers for a consumer. Their values are secrets:
@@ -41,7 +42,7 @@ func (h headers) load() (http.Header, error) {
 		return nil, fmt.Errorf("--header-file: %w", err)
 	}
 	found := false
-	for i, text := range strings.Split(string(content), "\n") {
+	for i, text := range strings.Split(string(textutil.DecodeBOM(content)), "\n") {
 		if text = strings.TrimSpace(text); text == "" || text[0] == '#' {
 			continue
 		}
