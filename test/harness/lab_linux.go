@@ -19,7 +19,7 @@ func NewSwitch(t testing.TB, hosts int, seed uint64) *faultlab.Switch {
 }
 
 // MountVolume mounts a disk whose power can be cut. It skips the test if the machine does not allow
-// that. The options are those of disk.NewVolume.
+// that. The options are those of faultlab.NewVolume.
 func (c *Cluster) MountVolume(dir, options string) *faultlab.Volume {
 	c.T.Helper()
 	v, err := faultlab.NewVolume(dir, options)

@@ -75,9 +75,10 @@
 //
 // Package node opens a Machine before the root's member, and passes Machine.RootFeature to that
 // member. It opens the member of each logical cluster with the member.Policy of memberConfig, and
-// with the features that a Wiring describes. The core never asks whether a member is logical.
+// with the features that a Wiring describes. The core sees only that policy.
 //
 // Elsewhere: the catalog is replicated state in package store, because every member of the root
-// must apply it. Package health assesses the clusters with the other findings. Package recovery
-// restores them offline, and the commands are in packages admincmd and clusterops.
+// must apply it. Package health assesses the clusters with the other findings. Package
+// maintenance serves their snapshots, because the root's Snapshot call selects a cluster. Package
+// recovery restores them offline, and the commands are in packages admincmd and clusterops.
 package logical

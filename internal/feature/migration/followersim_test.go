@@ -57,7 +57,7 @@ func (w *world) heal() {
 	}
 }
 
-// TestMigrationWithFaults checks the invariants in world_test.go under crashes, power cuts,
+// TestMigrationWithFaults checks the invariants in followerworld_test.go under crashes, power cuts,
 // partitions, rollbacks and interrupted cutovers. Afterward the migration must be able to finish.
 func TestMigrationWithFaults(t *testing.T) {
 	counts := map[string]int{}

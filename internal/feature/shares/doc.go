@@ -10,8 +10,8 @@
 // Like the quota itself, the shares are checked before a write is proposed. They add nothing to the
 // Raft log, so members with different settings or releases still apply the same changes.
 //
-// One goroutine ages the ledger and saves it to a file. Another checks it against the index. No
-// write waits for either.
+// Background tasks age the ledger, save it to a file and check it against the index. No write waits
+// for them.
 //
 // # Attachment
 //
