@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -27,11 +28,53 @@ func privilegedFreeBytes(path string, usage vfs.DiskUsage) uint64 {
 	}
 	var stat unix.Statfs_t
 	err := unix.Statfs(path, &stat)
-	if err != nil || stat.Type != unix.EXT4_SUPER_MAGIC {
+	if err != nil || stat.Type != unix.EXT4_SUPER_MAGIC || !isReservedForRoot(path) {
 		return 0
 	}
 	ownBytes := min(usage.TotalBytes/ext4OwnShare, ext4OwnBlocks*uint64(stat.Frsize))
 	return freeBytes - min(ownBytes, freeBytes)
+}
+
+// reservedForRoot caches isReservedForRoot by device, because a busy member measures its disk many
+// times a second.
+var reservedForRoot sync.Map
+
+// isReservedForRoot is false if the file system of path reserves its blocks for another user, as
+// cloud images do to limit a disk. It is also false if that is unknown.
+func isReservedForRoot(path string) bool {
+	var stat unix.Stat_t
+	if unix.Stat(path, &stat) != nil {
+		return false
+	}
+	if known, ok := reservedForRoot.Load(stat.Dev); ok {
+		return known.(bool)
+	}
+	mounts, err := os.ReadFile("/proc/self/mountinfo")
+	if err != nil {
+		return false
+	}
+	device := fmt.Sprintf("%d:%d", unix.Major(stat.Dev), unix.Minor(stat.Dev))
+	isRoot := reserveOwner(string(mounts), device) == "0"
+	reservedForRoot.Store(stat.Dev, isRoot)
+	return isRoot
+}
+
+// reserveOwner returns the user ID that may write the reserved blocks of a device, or "" if
+// mountinfo does not list the device. ext4 omits the option resuid if it is 0.
+func reserveOwner(mountinfo, device string) string {
+	for line := range strings.Lines(mountinfo) {
+		fields := strings.Fields(line)
+		if len(fields) < 3 || fields[2] != device {
+			continue
+		}
+		for option := range strings.SplitSeq(fields[len(fields)-1], ",") {
+			if owner, ok := strings.CutPrefix(option, "resuid="); ok {
+				return owner
+			}
+		}
+		return "0"
+	}
+	return ""
 }
 
 // isHostRoot is false for the root of a user namespace, such as that of a rootless container.

@@ -24,3 +24,13 @@ func TestOnlyRootOnExt4CanWriteReservedBlocks(t *testing.T) {
 		}
 	}
 }
+
+func TestReserveOwner(t *testing.T) {
+	const mounts = "20 1 254:0 / / rw - ext4 /dev/vda rw,discard,resuid=65534,resgid=65534\n" +
+		"21 20 7:1 / /resuid=5 rw shared:2 - ext4 /dev/loop1 rw\n"
+	for device, want := range map[string]string{"254:0": "65534", "7:1": "0", "7:10": ""} {
+		if got := reserveOwner(mounts, device); got != want {
+			t.Errorf("the reserve of %s belongs to %q, want %q", device, got, want)
+		}
+	}
+}
