@@ -16,7 +16,7 @@ func TestOnlyRootOnExt4CanWriteReservedBlocks(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := uint64(0)
-		if stat.Type == unix.EXT4_SUPER_MAGIC && isHostRoot() {
+		if stat.Type == unix.EXT4_SUPER_MAGIC && isHostRoot() && isReservedForRoot(dir) {
 			want = 1<<30 - ext4OwnBlocks*uint64(stat.Frsize)
 		}
 		if got := privilegedFreeBytes(dir, usage); got != want {
