@@ -19,6 +19,7 @@ import (
 	"github.com/kvorum/kvorum/host/hosttest"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/replica/archive"
 )
 
 // alarm is both a command of the alarm clock, and the event that reports it.
@@ -358,6 +359,65 @@ func TestHeldGroupHasTheTime(t *testing.T) {
 			}
 			g.propose("a", "")
 			g.wantText("false 0;", "a")
+		})
+	}
+}
+
+// One timer fires before the disaster, and one after it. Neither may fire twice, or be lost.
+func TestTimersSurviveDisasterRecovery(t *testing.T) {
+	for _, kind := range []string{"InMemory", "OnDisk"} {
+		for _, force := range []bool{false, true} {
+			store, err := archive.OpenDirectory(t.TempDir(), false)
+			if err != nil {
+				t.Fatal(err)
+			}
+			synctest.Test(t, func(t *testing.T) {
+				g := newJournals(t, func(journal) host.State { return alarmKinds[kind]() })
+				a := g.run("a", journal{}, host.Config{Archive: &archive.Config{Store: store}})
+				mustPropose(t, a, alarm{Op: "set", Name: "before", After: time.Second})
+				mustPropose(t, a, alarm{Op: "set", Name: "after", After: 30 * time.Second})
+				g.settle()
+				if err := a.Archive().Wait(within(t), a.Applied()); err != nil {
+					t.Fatal(err)
+				}
+				g.network.Crash("a")
+				_ = a.Close()
+				recovery := host.Config{ForceNewCluster: true}
+				if !force {
+					g.network.Wipe("a")
+					recovery = host.Config{RestoreArchive: store}
+				}
+				g.run("a", journal{}, recovery)
+				b := g.run("b", journal{}, host.Config{})
+				first := b.LastEvent()
+				advanceClock(time.Minute)
+				var rung alarm
+				_ = b.Subscribe(within(t), first, func(_ uint64, event []byte) error {
+					return errors.Join(errEnough, json.Unmarshal(event, &rung))
+				})
+				if rung.Name != "after" || rung.Count != 4 || b.LastEvent() != first+1 {
+					t.Errorf("%s, forced %t: %d events, from %+v", kind, force, b.LastEvent()-first,
+						rung)
+				}
+			})
+		}
+	}
+}
+
+func TestWrongClockOfTheLeaderDoesNotFireTimers(t *testing.T) {
+	for _, skew := range []time.Duration{decade, -decade} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newJournals(t, func(journal) host.State { return alarmsOnDisk() })
+			g.runAll(journal{}, "a", "b", "c")
+			a := g.members["a"]
+			mustPropose(t, a, alarm{Op: "set", After: 30 * time.Second})
+			a.SkewClock(skew)
+			for _, want := range []int{1, 2} {
+				advanceClock(20 * time.Second)
+				if all := alarmsOf(t, a); len(all) != want {
+					t.Errorf("with a skew of %v, the events are %+v", skew, all)
+				}
+			}
 		})
 	}
 }
