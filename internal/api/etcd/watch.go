@@ -39,6 +39,7 @@ func (s *watchServer) Watch(
 	w := s.member.Watches.NewWatch(stream.Context())
 	defer w.Close()
 	ctx := stream.Context()
+	w.OnlyEncodes = len(metadata.ValueFromIncomingContext(ctx, jsonKey)) == 0
 	failed := make(chan error, 1)
 	early := earlyProgress{requested: make(chan struct{}, 1)}
 	go s.runReceive(stream, w, &early, failed)

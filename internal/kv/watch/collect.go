@@ -87,8 +87,30 @@ func (c collector) addChanges(changes []mvcc.Revision, shared bool) {
 		}
 		events, n, err := c.hub.history.read(changes[:wanted], maxBytes, shared)
 		c.Reason, changes = err, changes[n:]
+		before, beforeBytes := len(c.events), c.size
 		c.addEvents(events)
+		if c.w.stream.OnlyEncodes && beforeBytes > minSlotBytes && c.Reason == nil {
+			c.pack(before, beforeBytes)
+		}
 	}
+}
+
+// pack replaces the events from an offset on with their encoding. The event of a deleted key takes
+// two to ten times as much memory. fromBytes is the size of the events before that offset.
+func (c collector) pack(from, fromBytes int) {
+	part := *c.Response
+	part.events = c.events[from:]
+	sizeBytes := part.wireBytes()
+	// Large events would save little, and could not be split into fragments afterward.
+	if sizeBytes == 0 || sizeBytes > DefaultResponseBytes {
+		return
+	}
+	e := &event{packed: int32(len(part.events))}
+	e.Revision = c.events[len(c.events)-1].Revision
+	e.encoded.own = part.AppendEvents(make([]byte, 0, sizeBytes))
+	clear(part.events)
+	c.events = append(c.events[:from], e)
+	c.size = fromBytes + e.encoded.size()
 }
 
 // addEvents adds the events that match the watcher, until the response is full.

@@ -23,6 +23,9 @@ type event struct {
 
 	// fromStore is true if the history has read the event, and cached if it has also kept it.
 	fromStore, cached bool
+	// packed, if not 0, is the number of events for which this one stands; see collector.pack. It
+	// then has only the last revision, and their fields of a WatchResponse in encoded.own.
+	packed int32
 	// inRing is true while the event is in the ring, and extraBytes is the size charged there for
 	// its encodings. Both are guarded by the hub's mutex.
 	inRing     bool
@@ -83,6 +86,9 @@ func (e *event) appendAttributed(b []byte, prevAfter int64, h *Hub) []byte {
 
 // wireBytes returns the number of bytes that append adds.
 func (e *event) wireBytes(prevAfter int64, h *Hub) int {
+	if e.packed != 0 {
+		return e.encoded.size()
+	}
 	event, prev := e.fields(prevAfter, h)
 	return protowire.SizeTag(eventsField) + protowire.SizeBytes(event.size()+prev.size())
 }
@@ -141,7 +147,12 @@ type Response struct {
 }
 
 // EventCount returns the number of events in the response.
-func (r *Response) EventCount() int { return len(r.events) }
+func (r *Response) EventCount() (n int) {
+	for _, e := range r.events {
+		n += max(int(e.packed), 1)
+	}
+	return n
+}
 
 // EventBytes returns the approximate size of the events.
 func (r *Response) EventBytes() int { return r.size }
@@ -172,16 +183,19 @@ func (r *Response) Plain() bool {
 // AppendEvents appends the events to an encoded etcdserverpb.WatchResponse.
 func (r *Response) AppendEvents(b []byte) []byte {
 	for _, e := range r.events {
-		if r.attributed {
+		switch {
+		case e.packed != 0:
+			b = e.encoded.appendTo(b)
+		case r.attributed:
 			b = e.appendAttributed(b, r.prevAfter, r.hub)
-		} else {
+		default:
 			b = e.append(b, r.prevAfter, r.hub)
 		}
 	}
 	return b
 }
 
-// Events returns the events. The caller must not modify them.
+// Events returns the events. The caller must not modify them, nor have set Stream.OnlyEncodes.
 func (r *Response) Events() []mvcc.Event {
 	out := make([]mvcc.Event, 0, len(r.events))
 	for _, e := range r.events {

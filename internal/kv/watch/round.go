@@ -166,7 +166,7 @@ func (s *Stream) finish(w *watcher, r *Response) {
 		return
 	}
 	w.sentEvents = true
-	s.hub.delivered.Add(uint64(len(r.events)))
+	s.hub.delivered.Add(uint64(r.EventCount()))
 	s.ready, s.sentRevision = append(s.ready, r), max(s.sentRevision, r.Revision)
 }
 

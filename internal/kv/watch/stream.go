@@ -19,6 +19,9 @@ const closeBatch = 1024
 // Stream holds the watchers of one client. Only one goroutine may call Next and NotifyAdvance. The
 // other methods are safe for concurrent use.
 type Stream struct {
+	// OnlyEncodes promises that the responses are sent in encoded form, and never decoded. A large
+	// revision then needs less memory. It must be set before the first call of Next.
+	OnlyEncodes bool
 	// Slots, if not nil, limits the watchers. Set it before the first Create.
 	Slots budget.Slots
 
