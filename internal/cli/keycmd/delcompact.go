@@ -6,12 +6,24 @@ import (
 	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/status"
 )
 
-// deleteBatchKeys is the number of keys that a member deletes at once even without free memory.
-const deleteBatchKeys = 1000
+// A member deletes this many keys, of this total length, at once even without free memory.
+const deleteBatchKeys, deleteBatchKeyBytes = 1000, 768 << 10
+
+// batchLength returns the number of keys in the next batch, which leaves out the last of kvs.
+func batchLength(kvs []*mvccpb.KeyValue) (n int) {
+	for keyBytes := 0; n < len(kvs)-1; n++ {
+		keyBytes += len(kvs[n].Key)
+		if keyBytes > deleteBatchKeyBytes {
+			return max(n, 1)
+		}
+	}
+	return n
+}
 
 // deleteAndCompact deletes a range in batches. A deleted key takes more memory than before until it
 // is compacted, so the intervals between compactions grow with the memory that has been freed.
@@ -19,6 +31,7 @@ func deleteAndCompact(
 	ctx context.Context, c subtreeClient, start, end []byte,
 ) (_ *pb.DeleteRangeResponse, err error) {
 	var deleted, compacted int64
+	limit := int64(deleteBatchKeys)
 	remedy := "repeat the command to continue"
 	defer func() {
 		if c.progress.End(); err != nil && deleted > 0 {
@@ -27,7 +40,7 @@ func deleteAndCompact(
 	}()
 	for {
 		page, err := c.Range(ctx,
-			&pb.RangeRequest{Key: start, RangeEnd: end, KeysOnly: true, Limit: deleteBatchKeys + 1})
+			&pb.RangeRequest{Key: start, RangeEnd: end, KeysOnly: true, Limit: limit + 1})
 		if err != nil {
 			return nil, err
 		}
@@ -35,7 +48,9 @@ func deleteAndCompact(
 		// A compaction keeps the deletes of its own revision, so the last batch has only one key.
 		batch, last := &pb.DeleteRangeRequest{Key: start, RangeEnd: end}, len(page.Kvs) <= 1
 		if !last {
-			start = page.Kvs[len(page.Kvs)-1].Key
+			n := batchLength(page.Kvs)
+			limit = min(2*int64(n), deleteBatchKeys) // long keys would be listed many times
+			start = page.Kvs[n].Key
 			batch.RangeEnd = start
 		}
 		resp, err := sendSubtreeRequest(ctx, c, c.conn.DeleteRange, batch)

@@ -75,6 +75,7 @@ type row struct {
 	keys map[string]struct{} // nil until a key is attached
 	// Every key is in [first, last]. Detaching a key does not narrow that span.
 	first, last string
+	keyBytes    int64 // the total length of the keys
 }
 
 // NewTable returns an empty table.
@@ -132,6 +133,16 @@ func (t *Table) KeyCount(id ID) int {
 	return 0
 }
 
+// Size returns the number and the total length of the keys attached to a lease.
+func (t *Table) Size(id ID) (keys, keyBytes int64) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if r := t.rows[id]; r != nil {
+		return int64(len(r.keys)), r.keyBytes
+	}
+	return 0, 0
+}
+
 // List returns all leases, sorted by ID.
 func (t *Table) List() []Lease {
 	t.mu.RLock()
@@ -181,6 +192,7 @@ func (t *Table) Move(key string, old, new ID) {
 	defer t.mu.Unlock()
 	if r := t.rows[old]; r != nil {
 		delete(r.keys, key)
+		r.keyBytes -= int64(len(key))
 		t.attachedBytes.Add(-keyBytes(key))
 	}
 	if r := t.rows[new]; r != nil {
@@ -192,6 +204,7 @@ func (t *Table) Move(key string, old, new ID) {
 		}
 		r.first, r.last = min(r.first, key), max(r.last, key)
 		r.keys[key] = struct{}{}
+		r.keyBytes += int64(len(key))
 		t.attachedBytes.Add(keyBytes(key))
 	}
 }

@@ -39,6 +39,7 @@ type (
 	DeletedRequest = read.DeletedRequest
 	DeletedPage    = read.DeletedPage
 	DeletedKey     = read.DeletedKey
+	DeleteCost     = read.DeleteCost
 	DiffRequest    = read.DiffRequest
 	Diff           = read.Diff
 	Difference     = read.Difference
@@ -60,6 +61,9 @@ func PrefixRange(prefix string) (key, end []byte) { return read.PrefixRange(pref
 
 // ResponseBytes estimates the memory of a response for a pair of the given size.
 func ResponseBytes(sizeBytes int) int64 { return read.ResponseBytes(sizeBytes) }
+
+// DeleteBytes estimates the memory that is needed to delete keys whose lengths total keyBytes.
+func DeleteBytes(keys, keyBytes int64) int64 { return read.DeleteBytes(keys, keyBytes) }
 
 // NewestDeleted sorts keys in place, newest first, and returns the first limit of them.
 func NewestDeleted(keys []DeletedKey, limit int) []DeletedKey {

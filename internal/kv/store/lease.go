@@ -189,3 +189,11 @@ func (r *metadataReader) LeaseKeyCount(id lease.ID) int {
 	defer r.db.release(g)
 	return g.leases.KeyCount(id)
 }
+
+// RevokeCost estimates the memory that is needed to delete the keys of a lease.
+func (r *metadataReader) RevokeCost(id lease.ID) mvcc.DeleteCost {
+	g := r.db.acquire()
+	defer r.db.release(g)
+	keys, keyBytes := g.leases.Size(id)
+	return mvcc.DeleteCost{Keys: keys, WriteBytes: mvcc.DeleteBytes(keys, keyBytes)}
+}

@@ -252,6 +252,25 @@ func (r *keyReader) SmallRangeBytesOnDisk(
 	return g.state.SmallRangeBytesOnDisk(key, end, maxBytes)
 }
 
+// DeleteCost estimates the memory that the deletes need together. It stops counting once
+// WriteBytes exceeds maxBytes.
+func (r *keyReader) DeleteCost(
+	deletes []*pb.DeleteRangeRequest, maxBytes int64,
+) (sum mvcc.DeleteCost, err error) {
+	g, err := r.db.acquireDatabase()
+	if err != nil {
+		return sum, err
+	}
+	defer r.db.endRead(g, &err)
+	for _, req := range deletes {
+		err = g.state.AddDeleteCost(&sum, req, maxBytes)
+		if err != nil {
+			break
+		}
+	}
+	return sum, err
+}
+
 // UsesDiskIndex reports whether finding a key may need a disk read. It does not wait for the disk.
 func (r *keyReader) UsesDiskIndex() bool {
 	g := r.db.acquire()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/member/traffic"
@@ -37,7 +38,7 @@ func (s *fakeStore) SampleHistory(int) ([]string, int64, error) {
 
 // Range finds that the key "attached" has the lease manyKeys.
 func (*fakeStore) Range(_ context.Context, req *pb.RangeRequest) (*pb.RangeResponse, error) {
-	resp := &pb.RangeResponse{Count: 1e6}
+	resp := new(pb.RangeResponse)
 	if string(req.Key) == "attached" {
 		resp.Kvs = []*mvccpb.KeyValue{{Lease: manyKeys}}
 	}
@@ -46,8 +47,14 @@ func (*fakeStore) Range(_ context.Context, req *pb.RangeRequest) (*pb.RangeRespo
 
 const manyKeys = 1e6
 
-// LeaseKeyCount gives each lease as many keys as its ID.
-func (*fakeStore) LeaseKeyCount(id lease.ID) int { return int(id) }
+// RevokeCost gives each lease as many keys as its ID.
+func (*fakeStore) RevokeCost(id lease.ID) mvcc.DeleteCost { return shortKeys(int64(id)) }
+
+func (*fakeStore) Members() []store.Member { return nil }
+
+func (*fakeStore) DeleteCost([]*pb.DeleteRangeRequest, int64) (mvcc.DeleteCost, error) {
+	return shortKeys(manyKeys), nil
+}
 
 // cluster returns a cluster with a memory budget, and a storage quota of 1,000 bytes.
 func (s *fakeStore) cluster() *Cluster {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/raft/sizing"
@@ -84,16 +85,18 @@ func New(cfg Config) *Controller {
 // Store is the part of store.Store that a Cluster uses.
 type Store interface {
 	Auth() *auth.State
+	DeleteCost(deletes []*pb.DeleteRangeRequest, maxBytes int64) (mvcc.DeleteCost, error)
 	DropValueCache()
 	IndexBytes() int64
 	LeaseCount() int
-	LeaseKeyCount(id lease.ID) int
 	LogicalBytes() int64
+	Members() []store.Member
 	MemoryUse() store.MemoryUse
 	Quotas() []store.Quota
 	Range(ctx context.Context, req *pb.RangeRequest) (*pb.RangeResponse, error)
 	ResizeCaches(valueBytes, blockBytes int64)
 	ResizeIndex(sizeBytes int64)
+	RevokeCost(id lease.ID) mvcc.DeleteCost
 	SampleHistory(n int) (keys []string, bytesEach int64, err error)
 	SizeBytes() int64
 	SmallRangeBytes(key, end []byte, maxBytes int64) (size int64, ok bool)

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/raft/sizing"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
@@ -36,10 +37,10 @@ const (
 	reclaimUpdates = 12
 	// maxWriteDelay is the delay of a write at the end of the Throttling stage.
 	maxWriteDelay = 100 * time.Millisecond
-	// deleteBytes is the memory needed to delete a key: its tombstone, its record in the batch, and
-	// its watch event. smallDeleteKeys keys can always be deleted at once.
-	deleteBytes     = 500
-	smallDeleteKeys = 1000
+	// A delete is never rejected if it has at most smallDeleteKeys keys and needs at most
+	// smallDeleteBytes. It is the way out of a shortage.
+	smallDeleteKeys  = 1000
+	smallDeleteBytes = 4 << 20
 )
 
 // Budgets holds the memory of the requests in flight. The sizes are those of sizing.Limits.
@@ -136,14 +137,14 @@ func (g *governor) awaitsReclaim(usedBytes int64) bool {
 		excess < g.budgets.used()
 }
 
-// reserveDelete returns ErrDeleteTooLarge unless there is memory to delete that many keys at once.
-func (g *governor) reserveDelete(keys int64, isWatched bool) error {
+// reserveDelete returns ErrDeleteTooLarge unless there is memory for a delete.
+func (g *governor) reserveDelete(cost mvcc.DeleteCost, isWatched bool) error {
 	// The budget may have been removed since the delete was admitted.
 	l := g.Limits()
-	if keys <= smallDeleteKeys || l.TotalBytes == 0 {
+	if isSmall(cost) || l.TotalBytes == 0 {
 		return nil
 	}
-	needed := bytesToDelete(l, keys, isWatched)
+	needed := bytesToDelete(l, cost, isWatched)
 	// Concurrent deletes share the free memory. The next update measures what they have used.
 	if g.used.Add(needed) > l.UsableBytes {
 		g.used.Add(-needed)
@@ -152,19 +153,25 @@ func (g *governor) reserveDelete(keys int64, isWatched bool) error {
 	return nil
 }
 
-// canRevoke reports whether there is memory to revoke a lease with that many keys. Any member can
-// have watchers by the time the lease expires.
-func (g *governor) canRevoke(keys int64) bool {
+// canRevoke reports whether there is memory to revoke a lease. Any member can have watchers by
+// the time the lease expires.
+func (g *governor) canRevoke(cost mvcc.DeleteCost) bool {
 	l := g.Limits()
-	return keys <= smallDeleteKeys || l.TotalBytes == 0 ||
-		g.used.Load()+bytesToDelete(l, keys, true) <= l.UsableBytes
+	return isSmall(cost) || l.TotalBytes == 0 ||
+		g.used.Load()+bytesToDelete(l, cost, true) <= l.UsableBytes
 }
 
-func bytesToDelete(l sizing.Limits, keys int64, isWatched bool) int64 {
-	needed := keys * deleteBytes
+// isSmall includes any single key, which could not be deleted in parts.
+func isSmall(cost mvcc.DeleteCost) bool {
+	return cost.Keys <= 1 || cost.Keys <= smallDeleteKeys && cost.WriteBytes <= smallDeleteBytes
+}
+
+func bytesToDelete(l sizing.Limits, cost mvcc.DeleteCost, isWatched bool) int64 {
+	needed := cost.WriteBytes
 	if isWatched {
 		// The watchers read the events again, one after the other, and up to their limit.
 		needed += min(needed, l.ResponseBytes)
 	}
-	return needed
+	// A large response would otherwise borrow the same free memory.
+	return needed + cost.ResponseBytes
 }

@@ -5,9 +5,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/raft/sizing"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
+
+const deleteBytes = 500
+
+func shortKeys(n int64) mvcc.DeleteCost {
+	return mvcc.DeleteCost{Keys: n, WriteBytes: n * deleteBytes}
+}
 
 func newGovernor(l sizing.Limits) *governor { return &newController(Config{Limits: l}).governor }
 
@@ -57,7 +64,7 @@ func TestDeletesShareTheFreeMemory(t *testing.T) {
 		keys int64
 		want error
 	}{{10_001, ErrDeleteTooLarge}, {10_000, nil}, {1001, ErrDeleteTooLarge}, {1000, nil}} {
-		if err := g.reserveDelete(step.keys, false); !errors.Is(err, step.want) {
+		if err := g.reserveDelete(shortKeys(step.keys), false); !errors.Is(err, step.want) {
 			t.Errorf("step %d: got %v, want %v", i, err, step.want)
 		}
 	}
@@ -66,10 +73,10 @@ func TestDeletesShareTheFreeMemory(t *testing.T) {
 func TestWatchedDeleteReservesMore(t *testing.T) {
 	g := newGovernor(sizing.LimitsFor(128*mib, mib))
 	g.update(g.Limits().UsableBytes - 10_000*deleteBytes)
-	if err := g.reserveDelete(5001, true); !errors.Is(err, ErrDeleteTooLarge) {
+	if err := g.reserveDelete(shortKeys(5001), true); !errors.Is(err, ErrDeleteTooLarge) {
 		t.Errorf("without memory for the watchers: %v", err)
 	}
-	if err := g.reserveDelete(5000, true); err != nil {
+	if err := g.reserveDelete(shortKeys(5000), true); err != nil {
 		t.Error(err)
 	}
 }

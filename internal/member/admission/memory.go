@@ -90,21 +90,18 @@ func (c *Cluster) admitDelete(t *Ticket) error {
 	return nil
 }
 
-// checkDelete counts the keys that a write may delete.
+// checkDelete reserves the memory for the keys that a write may delete.
 func (c *Cluster) checkDelete(ctx context.Context, t *Ticket) error {
 	if err := c.member.Authorize(ctx, *t.Caller, t.Message); err != nil {
 		return err
 	}
-	var keys int64
-	for _, del := range rangeDeletes(t) {
-		resp, err := c.member.Store.Range(ctx,
-			&pb.RangeRequest{Key: del.Key, RangeEnd: del.RangeEnd, CountOnly: true})
-		if err != nil {
-			return err
-		}
-		keys += resp.Count
+	cost, err := c.member.Store.DeleteCost(rangeDeletes(t), c.Limits().UsableBytes)
+	if err != nil {
+		return err
 	}
-	return c.reserveDelete(keys, c.member.Hub.Recording())
+	// Every member applies the delete, and the watchers of the other members are unknown.
+	mayBeWatched := c.member.Hub.Recording() || len(c.member.Store.Members()) > 1
+	return c.reserveDelete(cost, mayBeWatched)
 }
 
 // rangeDeletes returns the deletes of key ranges in a request, from both branches of a transaction.
@@ -146,7 +143,7 @@ func (c *Cluster) putsOnFullLeases(t *Ticket) (all []*pb.PutRequest) {
 	traffic.Walk(t.Message, nil, func(op, _ any) {
 		put, _ := op.(*pb.PutRequest)
 		id := lease.ID(put.GetLease())
-		if id != 0 && !c.canRevoke(int64(c.member.Store.LeaseKeyCount(id))) {
+		if id != 0 && !c.canRevoke(c.member.Store.RevokeCost(id)) {
 			all = append(all, put)
 		}
 	})

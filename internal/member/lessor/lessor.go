@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -20,10 +21,10 @@ import (
 type Store interface {
 	FeatureLevel() uint64
 	Lease(id lease.ID) (l lease.Lease, keys []string, ok bool)
-	LeaseKeyCount(id lease.ID) int
 	Leases() []lease.Lease
 	LookUpLease(id lease.ID) (lease.Lease, bool)
 	Position() group.Position
+	RevokeCost(id lease.ID) mvcc.DeleteCost
 }
 
 // Member is the member on which a Lessor runs. Its methods are safe for concurrent use.
@@ -149,6 +150,10 @@ func (m memberState) LookUpLease(id lease.ID) (lease.Lease, bool) {
 	return m.Store().LookUpLease(id)
 }
 
-func (m memberState) LeaseKeyCount(id lease.ID) int { return m.Store().LeaseKeyCount(id) }
-func (m memberState) Applied() group.Index          { return m.Store().Position().Index }
-func (memberState) Now() time.Time                  { return time.Now() }
+// LeaseKeyCount counts a long key several times, so that a batch of expiries fits into memory.
+func (m memberState) LeaseKeyCount(id lease.ID) int {
+	return int(m.Store().RevokeCost(id).WriteBytes / mvcc.DeleteBytes(1, 0))
+}
+
+func (m memberState) Applied() group.Index { return m.Store().Position().Index }
+func (memberState) Now() time.Time         { return time.Now() }

@@ -37,6 +37,36 @@ func responseBytes(m index.Match, withoutValue bool) int64 {
 	return ResponseBytes(len(m.Key) + m.ValueBytes())
 }
 
+// DeleteBytes estimates the memory that is needed to delete keys whose lengths total keyBytes. Each
+// has a tombstone, a record in the batch, and a watch event.
+func DeleteBytes(keys, keyBytes int64) int64 {
+	// The tombstone and the event hold the key once each, and the batch twice while it grows.
+	const shortKeyBytes, bytesPerShortKey, keyCopies = 50, 500, 4
+	return keys*bytesPerShortKey + keyCopies*max(keyBytes-keys*shortKeyBytes, 0)
+}
+
+// DeleteCost describes the memory that a delete needs.
+type DeleteCost struct {
+	Keys int64
+	// WriteBytes is the result of DeleteBytes, and ResponseBytes is for the previous values.
+	WriteBytes, ResponseBytes int64
+}
+
+// AddDeleteCost adds the cost of req to sum. It stops once sum.WriteBytes exceeds maxBytes.
+func (rd *Reader) AddDeleteCost(sum *DeleteCost, req *pb.DeleteRangeRequest, maxBytes int64) error {
+	pinned, snapshot := rd.pin()
+	defer snapshot.Close()
+	iv := index.IntervalOf(req.Key, req.RangeEnd)
+	return pinned.AscendExisting(iv, index.WithoutValues, func(e *index.Entry) bool {
+		sum.Keys++
+		sum.WriteBytes += DeleteBytes(1, int64(len(e.Key)))
+		if req.PrevKv {
+			sum.ResponseBytes += ResponseBytes(len(e.Key) + e.ValueBytes())
+		}
+		return sum.WriteBytes <= maxBytes
+	})
+}
+
 // RangeBytes estimates the memory that Range needs for req, from the index alone. It stops counting
 // above maxBytes. A sorted or filtered request counts all keys that may be loaded, which can be all
 // of its range. RangeBytes ignores errors, because the read itself reports them.
