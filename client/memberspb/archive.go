@@ -18,8 +18,11 @@ const archiveField protowire.Number = 100
 type Archive struct {
 	// Writes reports whether this member is the one writing the archive.
 	Writes bool `json:"writes"`
-	// To is the latest restorable point in time, or zero if nothing can be restored.
+	// To is the latest restorable point in time, or zero if the current data has none or Unread is
+	// set.
 	To time.Time `json:"restorable_to,omitzero"`
+	// Unread is set until the member has read the archive for the first time since its start.
+	Unread bool `json:"unread,omitempty"`
 	// LagSeconds is the age of the oldest change that has not been archived.
 	LagSeconds float64 `json:"lag_seconds"`
 	// Tried is the time of the last successful restore test.

@@ -167,7 +167,7 @@ func (s *Server) newMonitor(counted *traffic.History) *monitor.Service {
 	}}
 	inspector := &monitor.Inspector{
 		Sources: from, Meter: meter, StatePath: s.dir.StatePath, VerifyFiles: s.VerifyFiles,
-		Machine: c.Machine, Safeguards: c.Safeguards,
+		Machine: c.Machine, Safeguards: c.Safeguards, FoundDiskFull: s.Disk.HasFailedWithin,
 		OldCopies: func() ([]string, int64) {
 			corrupt, _ := s.store.KeptDatabases() // CheckFiles reports an unreadable directory
 			return datadir.OldCopies(c.FS, c.DataDir, c.LogDir, corrupt)

@@ -51,7 +51,7 @@ func (r *Recorder) noteAccess(err error) {
 		switch {
 		case s.Recording:
 		case err == nil:
-			s.Problem = ""
+			s.Problem, s.HasRead = "", true
 		case isPermanent || r.access.failedPolls > maxFailedPolls:
 			if s.Problem == "" {
 				r.cfg.Logger.Warn("failed to access the archive; archiving would stop if this "+

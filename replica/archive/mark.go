@@ -72,4 +72,15 @@ func (t *markQueue) after(index group.Index) []Mark {
 	return slices.Clone(t.marks[n:])
 }
 
+// lag returns the age of the first mark beyond index, or 0 if there is none.
+func (t *markQueue) lag(index group.Index) time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n, _ := slices.BinarySearchFunc(t.marks, index+1, byIndex)
+	if n == len(t.marks) {
+		return 0
+	}
+	return max(0, time.Since(t.marks[n].Time))
+}
+
 func byIndex(m Mark, index group.Index) int { return cmp.Compare(m.Index, index) }

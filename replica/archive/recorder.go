@@ -137,9 +137,15 @@ type Status struct {
 	Archived Mark
 	// Lag is the age of the oldest entry that has not been archived.
 	Lag time.Duration
-	// Base is the latest base snapshot known to this member. If it is zero, nothing can be
-	// restored.
+	// Base is the latest base snapshot known to this member. If it is zero, the current data cannot
+	// be restored, or HasRead is not set.
 	Base Mark
+	// HasRead is set once this member has read the archive. Its contents are unknown until then.
+	HasRead bool
+	// GapAfter is the last restorable state before the latest gap that this member has found, and
+	// GapFound is when it did. The gap is open while Base is zero.
+	GapAfter Mark
+	GapFound time.Time
 	// Problem describes why the archive cannot be written or restored. It is empty if the archive
 	// is healthy.
 	Problem string
@@ -160,6 +166,7 @@ type Recorder struct {
 	refused      bool          // Problem needs operator action; see isRefusal
 	changed      chan struct{} // closed and replaced when status changes
 	lastResponse time.Time     // when the store last responded
+	uploadedAt   time.Time     // when Record last uploaded entries, or began
 	// lost is why the newest state cannot be restored, until a new base snapshot is written.
 	lost error
 	// unchecked is why the integrity check fails repeatedly, ahead the result of checkAhead.
@@ -249,10 +256,23 @@ func (r *Recorder) Status() Status {
 	}
 	r.mu.Unlock()
 	s.Problem = cmp.Or(s.Problem, s.Tried.Failure())
-	if waiting := r.queue.after(s.Archived.Index); len(waiting) > 0 {
-		s.Lag = max(0, time.Since(waiting[0].Time))
-	}
+	s.Lag = r.queue.lag(s.Archived.Index)
 	return s
+}
+
+// NeededFrom returns the first entry that the member must retain to avoid a gap. It returns 0 if
+// the member is not recording, or if its uploads make no progress, so that an outage of the store
+// does not fill the disk.
+func (r *Recorder) NeededFrom() group.Index {
+	r.mu.Lock()
+	isRecording, last, uploadedAt := r.status.Recording, r.status.Archived.Index, r.uploadedAt
+	r.mu.Unlock()
+	// In an idle group, the last upload is old, but no entry is waiting.
+	stalled := min(time.Since(uploadedAt), r.queue.lag(last))
+	if !isRecording || stalled > r.cfg.Interval+min(10*r.cfg.Interval, maxRetryDelay) {
+		return 0
+	}
+	return max(last, 1) // the last archived entry ties the archive to this log
 }
 
 func (r *Recorder) change(f func(*Status)) {
@@ -390,7 +410,7 @@ func newestRun(ctx context.Context, from Store, than uint32) (uint32, error) {
 // Record writes the archive until ctx is done. Call it only on the leader. The current run ends
 // when another member claims a newer one.
 func (r *Recorder) Record(ctx context.Context) {
-	r.change(func(s *Status) { s.Recording, s.Problem = true, "" })
+	r.change(func(s *Status) { s.Recording, s.Problem, r.uploadedAt = true, "", time.Now() })
 	defer r.change(func(s *Status) {
 		s.Recording, s.Problem, r.baseProblem, r.refused = false, "", "", false
 		r.lost, r.unchecked = nil, nil

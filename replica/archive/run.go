@@ -190,7 +190,7 @@ func (r *Recorder) begin(ctx context.Context, c *Catalog) (*recording, error) {
 		return nil, fmt.Errorf("claim archive run: %w", err)
 	}
 	r.own, r.claimed = w.run, true
-	r.change(func(s *Status) { s.Base = w.base.Mark })
+	r.change(func(s *Status) { s.Base, s.HasRead = w.base.Mark, true })
 	w.storedProof = w.end.Proof
 	if h != nil { // until this run has an end object
 		w.storedProof = h.ends[who.Continues].Proof
@@ -205,6 +205,7 @@ func (r *Recorder) begin(ctx context.Context, c *Catalog) (*recording, error) {
 // log is of no use, so it is released. The exception is an empty archive, which may be a missing
 // mount whose history can be continued when it returns.
 func (r *Recorder) prepareNewHistory(ctx context.Context, c *Catalog, now end) error {
+	r.change(func(s *Status) { s.HasRead = true })
 	if len(c.Histories) == 0 || c.endsLocked() {
 		return nil
 	}
@@ -219,6 +220,7 @@ func (r *Recorder) prepareNewHistory(ctx context.Context, c *Catalog, now end) e
 	if err := r.checkSuccession(c, now.Mark); err != nil {
 		return err
 	}
+	r.noteGap(c.newest(), now.Mark)
 	if r.mayReclaim(c, now.Mark) {
 		r.cfg.Logger.Warn("taking the archive back from a cluster that was restored without a "+
 			"fence", "archive", r.cfg.Store.String(), "group", c.newest().Group)
@@ -232,6 +234,14 @@ func (r *Recorder) prepareNewHistory(ctx context.Context, c *Catalog, now end) e
 			"until-index", h.Until.Index, "from-index", now.Index)
 	}
 	return nil
+}
+
+// noteGap records whether this group has states after h that cannot be archived. h may be nil.
+func (r *Recorder) noteGap(h *History, now Mark) {
+	if h != nil && r.isOwn(h.Group, h.signs) && now.Label > h.Until.Label &&
+		!r.hasJumped(h, now.Label) {
+		r.change(func(s *Status) { s.Base, s.GapAfter, s.GapFound = Mark{}, h.Until, now.Time })
+	}
 }
 
 // inheritBase initializes the base snapshot schedule from the history being continued.
@@ -415,6 +425,7 @@ func (w *recording) step(ctx context.Context) error {
 			return err
 		}
 		wrote = true
+		w.change(func(*Status) { w.uploadedAt = time.Now() })
 		for _, e := range entries {
 			w.stepBytes += int64(len(e.GetData()))
 			if w.logged += int64(len(e.GetData())); len(e.GetData()) > 0 {

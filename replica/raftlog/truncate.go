@@ -30,6 +30,21 @@ func (l *Log) TruncateBelow(first group.Index) error {
 	return nil
 }
 
+// RemoveFreeSegments deletes the truncated segments that were kept for reuse, so that other writers
+// can use their disk space. Like Append, it can return ErrBroken.
+func (l *Log) RemoveFreeSegments() error {
+	if l.broken != nil {
+		return fmt.Errorf("remove free segments: %w", l.broken)
+	}
+	for _, name := range l.free {
+		if err := l.opts.FS.Remove(l.opts.FS.PathJoin(l.opts.Dir, name)); err != nil {
+			return l.fail("remove free segment "+name, err)
+		}
+	}
+	l.free = nil
+	return nil
+}
+
 // Forget evicts the entries up to index from the cache. They remain readable from disk. Call it
 // when the entries are unlikely to be read again. It is safe to call at any time.
 func (l *Log) Forget(index group.Index) {

@@ -199,7 +199,7 @@ func (a *Archiver) View() *memberspb.Archive {
 	}
 	return &memberspb.Archive{
 		Writes: s.Recording, To: s.Latest().Time, LagSeconds: s.Lag.Seconds(),
-		Tried: s.Tried.On, Problem: s.Problem,
+		Tried: s.Tried.On, Problem: s.Problem, Unread: !s.HasRead,
 	}
 }
 

@@ -34,6 +34,7 @@ func Attach(a *member.Assembly) *Archiver {
 	}
 	archiver := New(configOf(a, home, scratch))
 	a.Monitor.Backup = archiver
+	a.Disk.PinnedLog = archiver.NeededFrom
 	a.Tasks = append(a.Tasks, archiver.Start)
 	a.Findings = append(a.Findings, archiver.Observe)
 	return archiver

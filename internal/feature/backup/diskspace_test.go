@@ -147,4 +147,7 @@ func TestArchiveGetsAGapBeforeTheDiskIsFull(t *testing.T) {
 	membertest.WaitFor(t, "a new base snapshot", func() bool {
 		return archiverOf(m).Status().Latest().Label >= revision && !m.HasFinding("backup_gap")
 	})
+	if !m.HasFinding("backup_gap_closed") {
+		t.Error("the closed gap is not reported")
+	}
 }

@@ -13,8 +13,13 @@ import (
 	"github.com/kvorum/kvorum/replica/core"
 )
 
-// missedTests is the number of intervals without a successful restore test that needs attention.
-const missedTests = 2
+const (
+	// missedTests is the number of intervals without a successful restore test that needs
+	// attention.
+	missedTests = 2
+	// gapReportPeriod is how long a closed gap is reported. It may be open for less than a second.
+	gapReportPeriod = time.Hour
+)
 
 // Observe reports a gap and overdue restore tests. Package health derives the other findings from
 // View.
@@ -23,7 +28,11 @@ func (a *Archiver) Observe() []health.Observation {
 	if s == nil {
 		return nil
 	}
-	return append(a.observeGap(s), a.observeTests(s)...)
+	gap := a.observeGap(s)
+	if gap == nil {
+		gap = observeFoundGap(s)
+	}
+	return append(gap, a.observeTests(s)...)
 }
 
 // observeGap reports whether the leader has discarded entries that the archive lacks. A follower
@@ -38,8 +47,22 @@ func (a *Archiver) observeGap(s *monitor.BackupStatus) []health.Observation {
 	if !errors.Is(err, raft.ErrCompacted) || (!s.Recording && !isFailing) {
 		return nil
 	}
-	detail := fmt.Sprint("revision ", latest.Label)
+	// The store may still complete an upload to which it has not responded.
+	detail := fmt.Sprint("revision ", latest.Label, " or a later one")
 	return []health.Observation{{Code: health.BackupGap, Detail: detail}}
+}
+
+// observeFoundGap reports a gap after which the archive has begun a new history.
+func observeFoundGap(s *monitor.BackupStatus) []health.Observation {
+	detail := fmt.Sprint("revision ", s.GapAfter.Label)
+	switch {
+	case s.GapFound.IsZero():
+	case s.Base.Index == 0 && s.Recording:
+		return []health.Observation{{Code: health.BackupGap, Detail: detail}}
+	case s.Base.Index != 0 && time.Since(s.GapFound) < gapReportPeriod:
+		return []health.Observation{{Code: health.BackupGapClosed, Detail: detail}}
+	}
+	return nil
 }
 
 func (a *Archiver) observeTests(s *monitor.BackupStatus) []health.Observation {

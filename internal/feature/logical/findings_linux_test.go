@@ -87,6 +87,16 @@ func (d *faultyDisk) stall(t *testing.T, part string) (resume func()) {
 type brokenOutput struct {
 	archive.Store
 	broken atomic.Bool
+	silent atomic.Bool // listings hang
+}
+
+func (o *brokenOutput) List(
+	ctx context.Context, prefix, after string, visit func(archive.Object) error,
+) error {
+	for o.silent.Load() && ctx.Err() == nil {
+		<-time.After(time.Millisecond)
+	}
+	return o.Store.List(ctx, prefix, after, visit)
 }
 
 func (o *brokenOutput) Write(p []byte) (int, error) {
@@ -360,7 +370,7 @@ func TestFindingsOfAShortDisk(t *testing.T) {
 	disk, backup := newFaultyDisk(), &brokenOutput{Store: dir}
 	f := startTuned(t, 1, func(_ int, cfg *node.Config) {
 		cfg.Server.FS, cfg.Server.Limits.SegmentBytes = disk, 64<<10
-		cfg.Server.Archive = &archive.Config{Store: backup}
+		cfg.Server.Archive = &archive.Config{Store: backup, Interval: 10 * time.Millisecond}
 		cfg.Server.Tuning.ArchiveTryInterval = -1
 	})
 	f.eventually(func(ctx context.Context) error {
@@ -377,6 +387,12 @@ func TestFindingsOfAShortDisk(t *testing.T) {
 	}
 	f.shows(func() { disk.freeBytes.Store(0); backup.repair() },
 		health.WritesSlowed, health.BackupGap, health.BackupFailing, health.DiskLow)
+	f.shows(func() {
+		f.stop(1)
+		backup.silent.Store(true)
+		f.start(1)
+	}, health.BackupGapClosed)
+	f.shows(func() { backup.silent.Store(false) }, health.BackupUnknown)
 }
 
 func TestFindingsOfANewArchive(t *testing.T) {

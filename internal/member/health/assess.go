@@ -268,7 +268,14 @@ func (s Store) checkSettings(m Member) []Observation {
 func (s Store) checkBackup() []Observation {
 	archives := s.any(func(m Member) bool { return m.Leads && m.Archive != nil })
 	restorable := s.any(func(m Member) bool { return m.Archive != nil && !m.Archive.To.IsZero() })
-	return when(archives && !restorable, BackupEmpty, "")
+	if !archives || restorable {
+		return nil
+	}
+	if s.any(func(m Member) bool { return m.Leads && m.Archive != nil && m.Archive.Unread }) {
+		isFailing := func(m Member) bool { return m.Archive != nil && m.Archive.Problem != "" }
+		return when(!s.any(isFailing), BackupUnknown, "")
+	}
+	return when(!s.any(func(m Member) bool { return m.observes(BackupGap) }), BackupEmpty, "")
 }
 
 func (s Store) checkVersions() []Observation {

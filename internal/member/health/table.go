@@ -98,6 +98,8 @@ const (
 	WritesRejected      Code = "disk_rejects_writes"
 	WritesSlowed        Code = "disk_slows_writes"
 	BackupGap           Code = "backup_gap"
+	BackupGapClosed     Code = "backup_gap_closed"
+	BackupUnknown       Code = "backup_unknown"
 	WritesStalled       Code = "writes_stalled"
 	Unconfirmed         Code = "entries_unconfirmed"
 	RestartFails        Code = "restart_would_fail"
@@ -129,6 +131,7 @@ const (
 	// One member's view does not show whether the other is running.
 	witnessRemedy = "if a member is down, start or replace it; otherwise, check its disk and " +
 		"the network"
+	spaceRemedy    = "free up or add disk space, or delete keys and compact the history"
 	orReplace      = "; if its data is lost, replace it"
 	repairCommand  = "kvorum member repair {member}"
 	rescueCommand  = "kvorum snapshot save --all {rescue}"
@@ -229,7 +232,7 @@ var table = []row{
 		code: WritesStalled, severity: Critical, scope: ScopeStore, effects: rejects | blocksAll,
 		message: "writes hang: {detail}",
 		remedy:  "check the disks of the voters, and the network between them",
-		causes:  orLinkFault(DiskStalled),
+		causes:  orLinkFault(DiskStalled, DiskFull),
 	},
 	{
 		code: DataLost, severity: Critical, scope: ScopeMember,
@@ -430,7 +433,7 @@ var table = []row{
 		message: "{member} failed a linearizable read: {detail}",
 		remedy:  "check the member's disk and its connection to the leader",
 		command: diskCommand,
-		causes:  orLinkFault(DiskStalled, ApplyStalled, QuorumLost, WritesStalled),
+		causes:  orLinkFault(DiskStalled, DiskFull, ApplyStalled, QuorumLost, WritesStalled),
 		texts: texts{
 			RowErrors: "a linearizable read failed ({detail}): check the member's disk and " +
 				"its connection to the leader",
@@ -533,9 +536,15 @@ var table = []row{
 		command: rescueCommand,
 	},
 	{
+		code: BackupUnknown, severity: Error, scope: ScopeBackup, effects: transient,
+		message: "the state of the backup is unknown, because the leader has not read the " +
+			"archive since its start",
+		remedy: "check that the backup location responds",
+	},
+	{
 		code: WritesRejected, severity: Error, scope: ScopeMember,
 		message: "{member} rejects writes, because its disk is nearly full: {detail}",
-		remedy:  "free up or add disk space, or delete keys and compact the history",
+		remedy:  spaceRemedy,
 	},
 	{
 		code: AuditFailing, severity: Error, scope: ScopeMember,
@@ -638,6 +647,12 @@ var table = []row{
 		remedy:  "wait for the snapshot; if it fails, repair the backup location",
 	},
 	{
+		code: BackupGapClosed, severity: Warning, scope: ScopeBackup,
+		message: "the backup has resumed, but the states between {detail} and the next base " +
+			"snapshot cannot be restored",
+		remedy: "find the cause in the leader's log; this finding ends an hour after the gap",
+	},
+	{
 		code: BackupUntested, severity: Warning, scope: ScopeBackup,
 		message: "no restore test has succeeded for {detail}",
 		remedy:  "resolve the cause in the leader's log, such as a lack of disk space or memory",
@@ -692,7 +707,7 @@ var table = []row{
 	{
 		code: WritesSlowed, severity: Warning, scope: ScopeMember,
 		message: "{member} slows writes, because its disk is short of space: {detail}",
-		remedy:  "free up or add disk space, or delete keys and compact the history",
+		remedy:  spaceRemedy,
 	},
 	{
 		code: DiskLow, severity: Warning, scope: ScopeMachine,

@@ -40,7 +40,9 @@ type Inspector struct {
 	VerifyFiles func() (datadir.Identity, error)
 	// OldCopies calls datadir.OldCopies.
 	OldCopies func() (paths []string, sizeBytes int64)
-	Machine   Machine
+	// FoundDiskFull is space.Disk.HasFailedWithin.
+	FoundDiskFull func(time.Duration) bool
+	Machine       Machine
 	// Safeguards is member.Config.Safeguards.
 	Safeguards map[string]string
 
@@ -106,6 +108,10 @@ func (in *Inspector) observeStalls() []health.Observation {
 	r := in.Local.Replica()
 	if r == nil {
 		return nil
+	}
+	// A write that waits for space is pending too, but its disk works.
+	if in.FoundDiskFull(health.StallLimit) {
+		return []health.Observation{{Code: health.DiskFull, Severity: health.Error}}
 	}
 	// An entry is applied only once it is in the log, so a stalled log explains both.
 	if pending := r.PendingWrite(); pending >= health.StallLimit {

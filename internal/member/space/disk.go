@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // ErrDiskFull is returned for a write that adds data while the disk of the member, of the leader,
@@ -52,6 +53,10 @@ type DiskConfig struct {
 // Disk slows and rejects writes before the disk is full. It limits nothing before Start, or while
 // the free space is unknown. Its methods are safe for concurrent use.
 type Disk struct {
+	// PinnedLog returns the first entry of the Raft log that must stay even if that slows writes,
+	// or 0. It may be replaced before Start.
+	PinnedLog func() group.Index
+
 	cfg        DiskConfig // set by Start
 	sampleDue  chan struct{}
 	reclaimDue chan struct{}
@@ -92,6 +97,7 @@ var unknownDisk = disk.Headroom{FreeBytes: disk.Unlimited / 4}
 // NewDisk returns a Disk that has not started.
 func NewDisk() *Disk {
 	d := &Disk{sampleDue: make(chan struct{}, 1), reclaimDue: make(chan struct{}, 1)}
+	d.PinnedLog = func() group.Index { return 0 }
 	d.limitBytes.Store(disk.Unlimited)
 	d.latest.Store(&sample{
 		own: unknownDisk, quorumGrantBytes: disk.Unlimited, replaced: make(chan struct{}),
@@ -136,9 +142,12 @@ func (d *Disk) AwaitSpace(cause error) (mustRetry bool) {
 
 // hasFailedRecently reports whether the disk counts as full, whatever its free space is. That space
 // does not reflect the quota of a user.
-func (d *Disk) hasFailedRecently() bool {
+func (d *Disk) hasFailedRecently() bool { return d.HasFailedWithin(2 * writeRetryInterval) }
+
+// HasFailedWithin reports whether a write has found the disk full within a period before now.
+func (d *Disk) HasFailedWithin(period time.Duration) bool {
 	failedAt := d.failedAt.Load()
-	return failedAt != nil && time.Since(*failedAt) < 2*writeRetryInterval
+	return failedAt != nil && time.Since(*failedAt) < period
 }
 
 // TryReserve implements admission.Disk.

@@ -94,7 +94,7 @@ func (s *sampler) step() {
 	s.logChange(last, next)
 	// A member of an etcd cluster has no replica.
 	if member := s.cfg.Local.Replica(); member != nil {
-		member.LimitLog(log.LogLimitBytes(member.Status().LogBytes))
+		member.LimitLog(log.LogLimitBytes(member.Status().LogBytes), s.PinnedLog())
 		s.limitAppends(member, next)
 		s.announce(next.own)
 		s.avoidLeading(member, next)

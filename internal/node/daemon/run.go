@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
+	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 )
@@ -79,8 +80,7 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 		if cfg.Server.Autopilot {
 			restartForRepair(err, &restarting, logger)
 		}
-		logger.Error("disk failure; exiting (check the disk, then restart or replace this member)",
-			"error", err)
+		logger.Error(diskFailureMessage(err), "error", err)
 		logqueue.Flush(logger)
 		time.AfterFunc(time.Second, func() { os.Exit(1) }) // standard error may be blocked
 		fmt.Fprintf(std.ErrOut, "kvorum: %v\n", err)
@@ -95,6 +95,13 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 	opened := make(chan *node.Node, 1)
 	defer manageMemory(flags, cfg, opened)()
 	return explainSandbox(runMembers(ctx, *cfg, opened))
+}
+
+func diskFailureMessage(err error) string {
+	if diskerr.IsFull(err) {
+		return "the disk is full; exiting (free up or add disk space, then restart this member)"
+	}
+	return "disk failure; exiting (check the disk, then restart or replace this member)"
 }
 
 // openMember opens a member. If ctx is canceled and the member does not stop within

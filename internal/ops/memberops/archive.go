@@ -16,11 +16,10 @@ func (r *Assessment) ArchiveLine(now time.Time) string {
 		return ""
 	}
 	problem := r.archiveProblem(best)
-	if best.To.IsZero() && problem == "" {
-		return "archive: nothing written since the members started (the first write may take a " +
-			"minute); existing backups are kept"
+	line := "archive: no restore point for the current data yet; existing backups are kept"
+	if best.Unread {
+		line = "archive: not read since the member started, so its restore points are unknown"
 	}
-	line := "archive: no restore point yet"
 	if !best.To.IsZero() {
 		line = fmt.Sprintf("archive: restorable to %s, %v ago",
 			best.To.UTC().Format(time.RFC3339), ago(now, best.To))
@@ -31,7 +30,7 @@ func (r *Assessment) ArchiveLine(now time.Time) string {
 	switch {
 	case problem != "":
 		line += "; PROBLEM: " + problem
-	case !best.Writes:
+	case !best.Writes && !best.To.IsZero():
 		line += "; no member is currently writing to it"
 	}
 	return line

@@ -23,6 +23,7 @@ func TestArchiveLine(t *testing.T) {
 		}
 		return Status{Archive: &got}
 	}
+	const empty = "archive: no restore point for the current data yet; existing backups are kept"
 	old := row(memberspb.Archive{To: to.Add(-time.Hour)})
 	for want, rows := range map[string][]Status{
 		"": {{}},
@@ -42,12 +43,14 @@ func TestArchiveLine(t *testing.T) {
 			"--archive as the other members": {
 			row(memberspb.Archive{To: to}), {Name: "c", Role: "leader", Kvorum: "0.1.0"},
 		},
-		"archive: nothing written since the members started (the first write may take a minute); " +
-			"existing backups are kept": {{}, row(memberspb.Archive{})},
-		"archive: no restore point yet; PROBLEM: full": {
+		empty: {{}, row(memberspb.Archive{})},
+		"archive: not read since the member started, so its restore points are unknown": {
+			row(memberspb.Archive{Writes: true, Unread: true}),
+		},
+		empty + "; PROBLEM: full": {
 			row(memberspb.Archive{Writes: true, Problem: "full", Tried: to}),
 		},
-		"archive: no restore point yet; PROBLEM: no member is writing to the archive because the " +
+		empty + "; PROBLEM: no member is writing to the archive because the " +
 			"leader, c, runs without --archive: restart it with the same --archive as the other " +
 			"members": {
 			row(memberspb.Archive{}), {Name: "c", Role: "leader", Kvorum: "0.1.0"},

@@ -18,6 +18,8 @@ type Log interface {
 	SizeBytes() int64
 	// TruncateBelow discards the entries below an index and frees whole segments.
 	TruncateBelow(group.Index) error
+	// RemoveFreeSegments deletes the files that were kept for reuse.
+	RemoveFreeSegments() error
 	// Forget evicts the entries up to an index from the cache.
 	Forget(group.Index)
 }

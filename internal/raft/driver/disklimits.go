@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/kvorum/kvorum/replica/group"
 )
 
 // readerSegments is the size of the log, in segments, up to which a lack of disk space takes no
@@ -13,7 +15,9 @@ const readerSegments = 3
 
 // diskLimits holds what the free disk space allows. The zero value limits nothing.
 type diskLimits struct {
-	logBytes      atomic.Int64 // 0 if there is no limit
+	logBytes      atomic.Int64  // 0 if there is no limit
+	pinned        atomic.Uint64 // the first entry that must stay, or 0
+	isExceeded    atomic.Bool   // the log was larger than its limit
 	truncationDue atomic.Bool
 
 	limitsAppends atomic.Bool
@@ -21,11 +25,13 @@ type diskLimits struct {
 }
 
 // LimitLog implements replica.Member.LimitLog.
-func (m *Member) LimitLog(maxBytes int64) {
-	maxBytes = max(maxBytes, m.cfg.Limits.SegmentBytes)
-	m.disk.logBytes.Store(maxBytes)
+func (m *Member) LimitLog(maxBytes int64, pinned group.Index) {
+	m.disk.pinned.Store(uint64(pinned))
+	m.disk.logBytes.Store(max(maxBytes, m.cfg.Limits.SegmentBytes))
+	isExceeded := m.cfg.Log.SizeBytes() > maxBytes
+	m.disk.isExceeded.Store(isExceeded)
 	// The log is otherwise truncated after a write, but writes may be rejected by now.
-	if m.cfg.Log.SizeBytes()-m.cfg.Limits.SegmentBytes > maxBytes {
+	if isExceeded {
 		m.disk.truncationDue.Store(true)
 		m.Appends.poke()
 	}

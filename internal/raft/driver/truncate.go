@@ -2,9 +2,18 @@ package driver
 
 import "github.com/kvorum/kvorum/replica/group"
 
-// truncate discards the part of the log that the state machine, the followers and the archive no
-// longer need.
+// truncate frees the space that the log does not need.
 func (w *Writer) truncate() error {
+	err := w.discardEntries()
+	if err != nil || !w.disk.isExceeded.Load() {
+		return err
+	}
+	return w.cfg.Log.RemoveFreeSegments()
+}
+
+// discardEntries discards the part of the log that the state machine, the followers and the
+// archive no longer need.
+func (w *Writer) discardEntries() error {
 	log := w.cfg.Log
 	limits := &w.cfg.Limits
 	size := log.SizeBytes()
@@ -37,6 +46,9 @@ func (w *Writer) truncate() error {
 		w.Flush() // a later write truncates further
 	}
 	ownCut := w.keepForSelf(target, durable)
+	if pinned := w.disk.pinned.Load(); pinned != 0 {
+		ownCut = min(ownCut, pinned)
+	}
 	cut := w.keepForReaders(ownCut, size)
 	if cut > first {
 		if err := log.TruncateBelow(group.Index(cut)); err != nil {

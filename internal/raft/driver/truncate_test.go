@@ -1,6 +1,8 @@
 package driver
 
 import (
+	"cmp"
+	"math"
 	"testing"
 
 	"github.com/kvorum/kvorum/replica/core"
@@ -11,7 +13,8 @@ import (
 // longLog has the entries 1 to 1000, of 100 bytes each.
 type longLog struct {
 	Log
-	cut group.Index
+	cut            group.Index
+	hasRemovedFree bool
 }
 
 func (*longLog) SizeBytes() int64            { return 100_000 }
@@ -23,6 +26,11 @@ func (*longLog) Snapshot() raftlog.Snapshot { return raftlog.Snapshot{} }
 
 func (l *longLog) TruncateBelow(i group.Index) error {
 	l.cut = i
+	return nil
+}
+
+func (l *longLog) RemoveFreeSegments() error {
+	l.hasRemovedFree = true
 	return nil
 }
 
@@ -45,6 +53,7 @@ func TestTruncate(t *testing.T) {
 		archive    group.Index // first index that the archive needs
 		unheard    group.Index // applied entries not yet reported to Raft
 		diskBytes  int64       // for LimitLog
+		pinned     group.Index // for LimitLog
 		limits     Limits
 		want       group.Index
 	}{
@@ -82,6 +91,14 @@ func TestTruncate(t *testing.T) {
 			durable: 999, archive: 200, diskBytes: 20_000, want: 801,
 			limits: Limits{LogKeepBytes: 100_000, LogArchiveBytes: 100_000},
 		},
+		"working archive on a short disk": {
+			durable: 999, archive: 200, pinned: 300, diskBytes: 20_000, want: 300,
+			limits: Limits{LogKeepBytes: 100_000, LogArchiveBytes: 100_000},
+		},
+		"working archive that is far behind": {
+			durable: 999, archive: 200, pinned: 300, want: 300,
+			limits: Limits{LogArchiveBytes: 99_999},
+		},
 		"archive of a few segments on a short disk": {
 			durable: 999, archive: 200, diskBytes: 20_000, want: 200,
 			limits: Limits{LogKeepBytes: 100_000, LogArchiveBytes: 100_000, SegmentBytes: 40_000},
@@ -105,12 +122,16 @@ func TestTruncate(t *testing.T) {
 			w.status.Store(&publishedStatus{Status: core.Status{Applied: 1000 - c.unheard}})
 			w.keepFrom.Store(c.follower)
 			w.KeepLog(c.archive)
-			w.disk.logBytes.Store(c.diskBytes)
+			w.Appends = newMailbox[core.Append]()
+			w.LimitLog(cmp.Or(c.diskBytes, math.MaxInt64), c.pinned)
 			if c.receiver != 0 {
 				w.sends.begin(2, c.receiver).Store(c.stateBytes)
 			}
 			if err := w.truncate(); err != nil || log.cut != c.want {
 				t.Errorf("cut below %d, want %d (%v)", log.cut, c.want, err)
+			}
+			if log.hasRemovedFree != (c.diskBytes != 0) {
+				t.Errorf("removed the free segments: %t", log.hasRemovedFree)
 			}
 		})
 	}

@@ -20,7 +20,7 @@ const (
 // the reserve, the member takes these steps:
 //
 //	3     it frees the space of compacted revisions at once
-//	2.5   it shortens the Raft log, even if the archive gets a gap
+//	2.5   it shortens the Raft log, even if an archive that has stalled gets a gap
 //	2     it slows writes
 //	1     it rejects writes
 //

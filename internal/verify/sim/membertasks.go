@@ -144,3 +144,6 @@ func (l memberLog) TruncateBelow(i group.Index) error {
 	l.m.maybeArm(50)
 	return l.disk.TruncateBelow(i)
 }
+
+// RemoveFreeSegments implements driver.Log.
+func (l memberLog) RemoveFreeSegments() error { return l.disk.RemoveFreeSegments() }
