@@ -163,7 +163,7 @@ func (g *governor) canRevoke(cost mvcc.DeleteCost) bool {
 
 // isSmall includes any single key, which could not be deleted in parts.
 func isSmall(cost mvcc.DeleteCost) bool {
-	return cost.Keys <= 1 || cost.Keys <= smallDeleteKeys && cost.WriteBytes <= smallDeleteBytes
+	return cost.Keys <= 1 || (cost.Keys <= smallDeleteKeys && cost.WriteBytes <= smallDeleteBytes)
 }
 
 func bytesToDelete(l sizing.Limits, cost mvcc.DeleteCost, isWatched bool) int64 {

@@ -73,7 +73,7 @@ func (s Store) finding(m Member, o Observation) Finding {
 	}
 	// A member without space stores no entries, although its disk and its network work.
 	isFull := func(m Member) bool { return m.observes(WritesRejected) && !m.observes(DiskStalled) }
-	if o.Code == ReadFailed && isFull(m) || o.Code == WritesStalled && s.any(isFull) {
+	if (o.Code == ReadFailed && isFull(m)) || (o.Code == WritesStalled && s.any(isFull)) {
 		r.remedy, r.command = "free up or add disk space", ""
 	}
 	if o.Cause == CauseCertificate { // so it is running
