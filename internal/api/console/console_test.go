@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/api/etcd"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
@@ -31,10 +32,11 @@ type fakeMember struct {
 	Local
 	AccountService
 	KeyService
+	etcd.WatchService
 	LeaseService
 	ClusterService
 	MaintenanceService
-	SnapshotService
+	etcd.SnapshotService
 	MonitorService
 	Reports
 	mu        sync.Mutex
@@ -334,11 +336,11 @@ func allOf(m interface {
 	Authorizer
 	AccountService
 	KeyService
-	WatchService
+	etcd.WatchService
 	LeaseService
 	ClusterService
 	MaintenanceService
-	SnapshotService
+	etcd.SnapshotService
 	MonitorService
 	Reports
 }) *Member {

@@ -7,11 +7,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kvorum/kvorum/client/keyspb"
+	"github.com/kvorum/kvorum/internal/api/etcd"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/access"
 	"github.com/kvorum/kvorum/internal/member/leases"
@@ -28,11 +27,11 @@ type Member struct {
 	Auth        Authorizer
 	Accounts    AccountService
 	Keys        KeyService
-	Watches     WatchService
+	Watches     etcd.WatchService
 	Leases      LeaseService
 	Cluster     ClusterService
 	Maintenance MaintenanceService
-	Snapshots   SnapshotService
+	Snapshots   etcd.SnapshotService
 	Monitor     MonitorService
 	Reports     Reports
 }
@@ -68,77 +67,34 @@ type Authorizer interface {
 
 // AccountService is implemented by access.Accounts.
 type AccountService interface {
-	UserList(context.Context, *pb.AuthUserListRequest) (*pb.AuthUserListResponse, error)
-	UserGet(context.Context, *pb.AuthUserGetRequest) (*pb.AuthUserGetResponse, error)
-	RoleGet(context.Context, *pb.AuthRoleGetRequest) (*pb.AuthRoleGetResponse, error)
-	AuthEnable(context.Context, *pb.AuthEnableRequest) (*pb.AuthEnableResponse, error)
-	AuthDisable(context.Context, *pb.AuthDisableRequest) (*pb.AuthDisableResponse, error)
-	UserAdd(context.Context, *pb.AuthUserAddRequest) (*pb.AuthUserAddResponse, error)
-	UserDelete(context.Context, *pb.AuthUserDeleteRequest) (*pb.AuthUserDeleteResponse, error)
-	UserChangePassword(
-		context.Context, *pb.AuthUserChangePasswordRequest,
-	) (*pb.AuthUserChangePasswordResponse, error)
-	UserGrantRole(
-		context.Context, *pb.AuthUserGrantRoleRequest,
-	) (*pb.AuthUserGrantRoleResponse, error)
-	UserRevokeRole(
-		context.Context, *pb.AuthUserRevokeRoleRequest,
-	) (*pb.AuthUserRevokeRoleResponse, error)
-	RoleAdd(context.Context, *pb.AuthRoleAddRequest) (*pb.AuthRoleAddResponse, error)
-	RoleDelete(context.Context, *pb.AuthRoleDeleteRequest) (*pb.AuthRoleDeleteResponse, error)
-	RoleGrantPermission(
-		context.Context, *pb.AuthRoleGrantPermissionRequest,
-	) (*pb.AuthRoleGrantPermissionResponse, error)
-	RoleRevokePermission(
-		context.Context, *pb.AuthRoleRevokePermissionRequest,
-	) (*pb.AuthRoleRevokePermissionResponse, error)
+	pb.AuthServer
 	SignIn(ctx context.Context, user, password string) (token string, err error)
 	SignOut(ctx context.Context, token string) error
 }
 
 // KeyService is implemented by keys.Service.
 type KeyService interface {
-	KeyHistory(context.Context, *keyspb.HistoryRequest) (*keyspb.HistoryResponse, error)
-	Compact(context.Context, *pb.CompactionRequest) (*pb.CompactionResponse, error)
+	etcd.KeyService
 	Children(ctx context.Context, b mvcc.ListRequest, stale bool) (*mvcc.Listing, error)
 	ChangesOf(
 		ctx context.Context, key string, before int64, limit int, stale bool,
 	) ([]mvcc.KeyChange, bool, error)
 	Since(ctx context.Context, q mvcc.DiffRequest, stale bool) (*mvcc.Diff, error)
 	Deleted(ctx context.Context, q mvcc.DeletedRequest, stale bool) (mvcc.DeletedPage, error)
-	RangeStream(
-		ctx context.Context, req *pb.RangeRequest, send func(*pb.RangeStreamResponse) error,
-	) error
 	CompactRevision() int64
-	Txn(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error)
-	QuotaList(context.Context, *keyspb.QuotaListRequest) (*keyspb.QuotaListResponse, error)
-	QuotaSet(context.Context, *keyspb.QuotaSetRequest) (*keyspb.QuotaSetResponse, error)
-	QuotaDelete(context.Context, *keyspb.QuotaDeleteRequest) (*keyspb.QuotaDeleteResponse, error)
-	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
-}
-
-// WatchService is implemented by keys.Watches.
-type WatchService interface {
-	NewWatch(context.Context) *watch.Stream
 }
 
 // LeaseService is implemented by leases.Service.
 type LeaseService interface {
+	etcd.LeaseService
 	LockLeases(ctx context.Context, limit int) ([]lease.ID, error)
 	KnownLeases(ctx context.Context, limit int) ([]leases.KnownLease, int, error)
 	FindLeases(ctx context.Context, q leases.LeaseQuery) ([]leases.KnownLease, int, error)
-	LeaseGrant(context.Context, *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error)
-	LeaseRevoke(context.Context, *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error)
 }
 
 // ClusterService is implemented by members.Service.
 type ClusterService interface {
-	MemberAdd(context.Context, *pb.MemberAddRequest) (*pb.MemberAddResponse, error)
-	MemberPromote(context.Context, *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error)
-	MemberRemove(context.Context, *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error)
-	MemberReplace(
-		ctx context.Context, old group.MemberID, peerURLs []string, name string,
-	) (store.Member, store.MemberTable, error)
+	etcd.ClusterService
 	RequestLeader(ctx context.Context, to group.MemberID) error
 }
 
@@ -149,11 +105,6 @@ type MaintenanceService interface {
 	Protocol(ctx context.Context, limit, maxBytes int) (maintenance.Protocol, error)
 	LastEntries(ctx context.Context, limit, maxBytes int) ([]*raftpb.Entry, error)
 	Refused(index group.Index) (store.Rejections, bool)
-}
-
-// SnapshotService is implemented by maintenance.Snapshots.
-type SnapshotService interface {
-	Snapshot(ctx context.Context, send func(*pb.SnapshotResponse) error) error
 }
 
 // MonitorService is implemented by monitor.Service.

@@ -35,7 +35,7 @@ var errCandidacyExpired = errors.New("election: session is expired")
 // concurrencyStatus converts an error of the Lock or Election service to a gRPC status. As in etcd,
 // the code is Unknown for everything except context errors.
 func concurrencyStatus(err error) error {
-	err = toStatus(err)
+	err = Status(err)
 	switch status.Code(err) {
 	case codes.Canceled, codes.DeadlineExceeded:
 		return err

@@ -103,7 +103,7 @@ var table = []struct {
 	// Specific to Kvorum.
 	{members.ErrManaged, status.Error(codes.FailedPrecondition, members.ErrManaged.Error())},
 
-	// Prefix quotas are specific to Kvorum. toStatus handles the errors that have details.
+	// Prefix quotas are specific to Kvorum. Status handles the errors that have details.
 	{
 		store.ErrQuotaNotFound,
 		status.Error(codes.NotFound, store.ErrQuotaNotFound.Error()+
@@ -214,8 +214,9 @@ var table = []struct {
 var notEnoughStarted = status.Error(codes.Unknown,
 	"etcdserver: re-configuration failed due to not enough started members")
 
-// toStatus converts err to a gRPC status with etcd's code and message.
-func toStatus(err error) error {
+// Status converts err to a gRPC status with etcd's code and message. Other APIs use it to report
+// errors as etcd does.
+func Status(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -242,11 +243,7 @@ func toStatus(err error) error {
 // respond converts a member's result to the return values of a unary gRPC method.
 func respond[R any](resp *R, err error) (*R, error) {
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, Status(err)
 	}
 	return resp, nil
 }
-
-// Status converts err to a gRPC status with etcd's code and message. Other APIs use it to report
-// errors as etcd does.
-func Status(err error) error { return toStatus(err) }

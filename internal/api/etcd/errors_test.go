@@ -31,7 +31,7 @@ const goldenErrors = "testdata/errors.txt"
 func TestErrorTable(t *testing.T) {
 	var got bytes.Buffer
 	for _, row := range table {
-		s := status.Convert(toStatus(fmt.Errorf("put: %w", row.err)))
+		s := status.Convert(Status(fmt.Errorf("put: %w", row.err)))
 		fmt.Fprintf(&got, "%-45s %-18s %s\n", row.err, s.Code(), s.Message())
 	}
 	if *rewrite {
@@ -150,7 +150,7 @@ func namesIn(t *testing.T, path string, name func(ast.Node) (string, bool)) []st
 }
 
 func TestErrorsOutsideTheTable(t *testing.T) {
-	if toStatus(nil) != nil {
+	if Status(nil) != nil {
 		t.Error("nil became an error")
 	}
 	for _, c := range []struct {
@@ -176,7 +176,7 @@ func TestErrorsOutsideTheTable(t *testing.T) {
 			"etcdserver: mvcc: required revision has been compacted",
 		},
 	} {
-		if s := status.Convert(toStatus(c.err)); s.Code() != c.code || s.Message() != c.text {
+		if s := status.Convert(Status(c.err)); s.Code() != c.code || s.Message() != c.text {
 			t.Errorf("%v became %v %q, want %v %q", c.err, s.Code(), s.Message(), c.code, c.text)
 		}
 	}

@@ -134,7 +134,7 @@ func (c *inlineCall) Wait(ctx context.Context) (proto.Message, error) {
 // end reports the result to the observer and the request log, and converts it for the client.
 func (c *inlineCall) end(resp proto.Message, err error) (proto.Message, error) {
 	if err != nil {
-		resp, err = nil, toStatus(err)
+		resp, err = nil, Status(err)
 	}
 	if c.observed {
 		c.options.Observer.CallEnded(c.method, c.began, err)

@@ -202,7 +202,7 @@ func (p *keepAlivePipeline) respond() error {
 			return nil
 		}
 		if k.err != nil {
-			return toStatus(k.err)
+			return Status(k.err)
 		}
 		if err := p.stream.Send(k.resp.(*pb.LeaseKeepAliveResponse)); err != nil {
 			return err

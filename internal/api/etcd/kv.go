@@ -23,7 +23,7 @@ func (s *kv) RangeStream(
 	req *pb.RangeRequest, stream grpc.ServerStreamingServer[pb.RangeStreamResponse],
 ) error {
 	grpcserver.SendInBulk(stream.Context())
-	return toStatus(s.member.RangeStream(stream.Context(), req, stream.Send))
+	return Status(s.member.RangeStream(stream.Context(), req, stream.Send))
 }
 
 func (s *kv) Put(ctx context.Context, req *pb.PutRequest) (*pb.PutResponse, error) {

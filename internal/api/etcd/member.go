@@ -22,7 +22,7 @@ type Member struct {
 	Local       Local
 	Auth        interface{ UserOf(auth.Caller) string }
 	Requests    Pipeline
-	Accounts    AccountService
+	Accounts    pb.AuthServer
 	Keys        KeyService
 	Watches     WatchService
 	Leases      LeaseService
@@ -57,37 +57,6 @@ type Pipeline interface {
 	Cleanup(undo func(context.Context) error) <-chan struct{}
 }
 
-// AccountService is implemented by access.Accounts.
-type AccountService interface {
-	AuthEnable(context.Context, *pb.AuthEnableRequest) (*pb.AuthEnableResponse, error)
-	AuthDisable(context.Context, *pb.AuthDisableRequest) (*pb.AuthDisableResponse, error)
-	AuthStatus(context.Context, *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error)
-	Authenticate(context.Context, *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error)
-	UserAdd(context.Context, *pb.AuthUserAddRequest) (*pb.AuthUserAddResponse, error)
-	UserGet(context.Context, *pb.AuthUserGetRequest) (*pb.AuthUserGetResponse, error)
-	UserList(context.Context, *pb.AuthUserListRequest) (*pb.AuthUserListResponse, error)
-	UserDelete(context.Context, *pb.AuthUserDeleteRequest) (*pb.AuthUserDeleteResponse, error)
-	UserChangePassword(
-		context.Context, *pb.AuthUserChangePasswordRequest,
-	) (*pb.AuthUserChangePasswordResponse, error)
-	UserGrantRole(
-		context.Context, *pb.AuthUserGrantRoleRequest,
-	) (*pb.AuthUserGrantRoleResponse, error)
-	UserRevokeRole(
-		context.Context, *pb.AuthUserRevokeRoleRequest,
-	) (*pb.AuthUserRevokeRoleResponse, error)
-	RoleAdd(context.Context, *pb.AuthRoleAddRequest) (*pb.AuthRoleAddResponse, error)
-	RoleGet(context.Context, *pb.AuthRoleGetRequest) (*pb.AuthRoleGetResponse, error)
-	RoleList(context.Context, *pb.AuthRoleListRequest) (*pb.AuthRoleListResponse, error)
-	RoleDelete(context.Context, *pb.AuthRoleDeleteRequest) (*pb.AuthRoleDeleteResponse, error)
-	RoleGrantPermission(
-		context.Context, *pb.AuthRoleGrantPermissionRequest,
-	) (*pb.AuthRoleGrantPermissionResponse, error)
-	RoleRevokePermission(
-		context.Context, *pb.AuthRoleRevokePermissionRequest,
-	) (*pb.AuthRoleRevokePermissionResponse, error)
-}
-
 // KeyService is implemented by keys.Service.
 type KeyService interface {
 	KeyHistory(context.Context, *keyspb.HistoryRequest) (*keyspb.HistoryResponse, error)
@@ -120,17 +89,13 @@ type LeaseService interface {
 
 // ClusterService is implemented by members.Service.
 type ClusterService interface {
+	pb.ClusterServer
 	MemberReplace(
 		ctx context.Context, old group.MemberID, peerURLs []string, name string,
 	) (store.Member, store.MemberTable, error)
 	ChangeWitness(
 		context.Context, *memberspb.WitnessChangeRequest,
 	) (*memberspb.WitnessChangeResponse, error)
-	MemberList(context.Context, *pb.MemberListRequest) (*pb.MemberListResponse, error)
-	MemberAdd(context.Context, *pb.MemberAddRequest) (*pb.MemberAddResponse, error)
-	MemberRemove(context.Context, *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error)
-	MemberUpdate(context.Context, *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error)
-	MemberPromote(context.Context, *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error)
 	MoveLeader(context.Context, *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error)
 }
 

@@ -22,7 +22,7 @@ func (s *membersServer) List(
 ) (*memberspb.ListResponse, error) {
 	listed, err := s.member.Cluster.MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, Status(err)
 	}
 	table := s.member.Local.MemberTable()
 	return &memberspb.ListResponse{
@@ -37,7 +37,7 @@ func (s *membersServer) Replace(
 	added, table, err := s.member.Cluster.MemberReplace(ctx, group.MemberID(req.Old), req.PeerUrls,
 		memberspb.AddedName(req))
 	if err != nil {
-		return nil, toStatus(err)
+		return nil, Status(err)
 	}
 	return &memberspb.ReplaceResponse{
 		Header: s.member.Local.Header(0), Member: memberRow(added), Members: memberRows(table),

@@ -3,6 +3,7 @@ package etcd
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -29,22 +30,61 @@ type Services struct{ health *health.Server }
 func Register(r grpc.ServiceRegistrar, m *Member) *Services {
 	pb.RegisterKVServer(r, &kv{member: m.Keys})
 	pb.RegisterWatchServer(r, &watchServer{member: m})
-	pb.RegisterLeaseServer(r, &leaseServer{member: m})
+	pb.RegisterLeaseServer(statusRegistrar{r}, &leaseServer{LeaseService: m.Leases, member: m})
 	v3lockpb.RegisterLockServer(r, &lockServer{member: m})
 	v3electionpb.RegisterElectionServer(r, &electionServer{member: m})
-	pb.RegisterClusterServer(r, &cluster{member: m.Cluster})
+	pb.RegisterClusterServer(statusRegistrar{r}, m.Cluster)
 	memberspb.RegisterMembersServer(r, &membersServer{member: m})
 	memberspb.RegisterWitnessesServer(r, &witnessesServer{member: m.Cluster})
 	keyspb.RegisterHistoryServer(r, &historyServer{member: m.Keys})
 	keyspb.RegisterQuotasServer(r, &quotasServer{member: m.Keys})
-	pb.RegisterMaintenanceServer(r, &maintenanceServer{member: m})
-	pb.RegisterAuthServer(r, &authServer{member: m.Accounts, local: m.Local})
+	pb.RegisterMaintenanceServer(statusRegistrar{r}, &maintenanceServer{
+		MaintenanceService: m.Maintenance, MonitorService: m.Monitor, ClusterService: m.Cluster,
+		snapshots: m.Snapshots,
+	})
+	pb.RegisterAuthServer(statusRegistrar{r}, &authServer{m.Accounts, m.Local})
 	s := &Services{health: health.NewServer()}
 	healthpb.RegisterHealthServer(r, s.health)
 	if described, ok := r.(reflection.GRPCServer); ok {
 		protoreg.RegisterReflection(described)
 	}
 	return s
+}
+
+// statusRegistrar registers a service whose unary methods return the member's own errors. It
+// converts them before the interceptors see them, which count and log status codes.
+type statusRegistrar struct{ grpc.ServiceRegistrar }
+
+func (r statusRegistrar) RegisterService(desc *grpc.ServiceDesc, impl any) {
+	desc = new(*desc)
+	desc.Methods = slices.Clone(desc.Methods)
+	for i, method := range desc.Methods {
+		desc.Methods[i].Handler = func(
+			srv any, ctx context.Context, decode func(any) error, outer grpc.UnaryServerInterceptor,
+		) (any, error) {
+			return method.Handler(srv, ctx, decode, withStatus(outer))
+		}
+	}
+	r.ServiceRegistrar.RegisterService(desc, impl)
+}
+
+// withStatus makes the conversion of errors the innermost step of outer, which may be nil.
+func withStatus(outer grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
+	return func(
+		ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler,
+	) (any, error) {
+		convert := func(ctx context.Context, req any) (any, error) {
+			resp, err := handle(ctx, req)
+			if err != nil {
+				return nil, Status(err)
+			}
+			return resp, nil
+		}
+		if outer == nil {
+			return convert(ctx, req)
+		}
+		return outer(ctx, req, info, convert)
+	}
 }
 
 // Health returns the health service, so that other services can publish their own status.

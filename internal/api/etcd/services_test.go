@@ -34,6 +34,8 @@ import (
 // err.
 type fakeMember struct {
 	KeyService // nil; the tests of history and quotas use a real member
+	pb.UnsafeAuthServer
+	pb.UnsafeClusterServer
 	fakeLeases
 	err      error
 	noLeader bool
@@ -489,7 +491,7 @@ func TestClusterServiceForwards(t *testing.T) {
 func allOf(m interface {
 	Local
 	Pipeline
-	AccountService
+	pb.AuthServer
 	KeyService
 	WatchService
 	LeaseService

@@ -99,7 +99,7 @@ func endsStream(ctx context.Context, r *watch.Response) error {
 	switch err := r.Reason; {
 	case errors.Is(err, store.ErrClosed), errors.Is(err, store.ErrDamaged),
 		errors.Is(err, store.ErrCorrupt):
-		return toStatus(err)
+		return Status(err)
 	case r.Created, errors.Is(err, watch.ErrRevisionTooLarge):
 		return nil
 	case errors.Is(err, auth.ErrUserEmpty):
@@ -108,9 +108,9 @@ func endsStream(ctx context.Context, r *watch.Response) error {
 		return nil
 	case access.MayBeStale(err):
 		return status.Error(codes.Unavailable,
-			status.Convert(toStatus(err)).Message()+"; authenticate and watch again")
+			status.Convert(Status(err)).Message()+"; authenticate and watch again")
 	default:
-		return toStatus(err)
+		return Status(err)
 	}
 }
 
@@ -210,7 +210,7 @@ func cancelReason(err error) string {
 		return rpctypes.ErrCompacted.Error()
 	case errors.Is(err, auth.ErrInvalidToken), errors.Is(err, auth.ErrOldRevision),
 		errors.Is(err, auth.ErrUserEmpty), errors.Is(err, auth.ErrPermissionDenied):
-		return toStatus(err).Error()
+		return Status(err).Error()
 	}
 	return err.Error()
 }

@@ -19,7 +19,7 @@ func (m *fakeMember) ChangeWitness(
 	return &memberspb.WitnessChangeResponse{}, m.err
 }
 
-// TestRejectedWitnessChangeKeepsItsReason wraps a cause that toStatus would replace.
+// TestRejectedWitnessChangeKeepsItsReason wraps a cause that Status would replace.
 func TestRejectedWitnessChangeKeepsItsReason(t *testing.T) {
 	m := &fakeMember{}
 	m.err = fmt.Errorf("%w: /w: %w", witnessctl.ErrRejected, context.DeadlineExceeded)

@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/internal/api/etcd"
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -20,6 +21,10 @@ const testMaxRequestBytes = 64
 // fakeMember is a store without a Raft log, which applies proposals immediately. If err is set,
 // every request that needs a quorum fails with it.
 type fakeMember struct {
+	// These are nil, and supply the methods that the REST API does not call.
+	etcd.KeyService
+	etcd.WatchService
+
 	store *store.Store
 	hub   *watch.Hub
 	// denied, if set, rejects all watches.
@@ -152,9 +157,9 @@ func (m *fakeMember) ChangeMembers(
 // allOf returns a Member whose services are all served by one fake.
 func allOf(m interface {
 	Local
-	Authorizer
-	KeyService
-	WatchService
+	RequireAdmin(context.Context) error
+	etcd.KeyService
+	etcd.WatchService
 	ClusterService
 }) *Member {
 	return &Member{

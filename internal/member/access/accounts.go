@@ -16,6 +16,8 @@ import (
 // Accounts implements etcd's Auth service, which manages users and roles. It is safe for concurrent
 // use.
 type Accounts struct {
+	pb.UnsafeAuthServer // a missing method is a compile error
+
 	// CheckDisable, if set before the first request, can reject AuthDisable.
 	CheckDisable func(context.Context) error
 

@@ -35,6 +35,8 @@ const leaveRetryInterval = 300 * time.Millisecond
 
 // Service changes the membership. Its methods are safe for concurrent use.
 type Service struct {
+	pb.UnsafeClusterServer // a missing method is a compile error
+
 	Local *local.Member
 	Auth  *request.Guard
 	// Witness also pings the voters, so every member has one. Its default can reach no witness.
