@@ -27,6 +27,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/space"
 	"github.com/kvorum/kvorum/internal/raft/sizing"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -218,9 +219,7 @@ func (c Config) WithDefaults() Config {
 	if c.FS == nil {
 		c.FS = vfs.Default
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Name = cmp.Or(c.Name, DefaultName)
 	c.DataDir = cmp.Or(c.DataDir, c.Name+".kvorum")
 	c.InitialClusterToken = cmp.Or(c.InitialClusterToken, DefaultToken)
@@ -311,11 +310,7 @@ func (c Config) MinLeaseTTL() int64 {
 // supportedVersion returns the etcd API version that this member supports.
 func (c Config) supportedVersion() store.Version {
 	text := cmp.Or(c.apiVersion, local.APIVersion)
-	v, err := store.ParseVersion(text)
-	if err != nil {
-		panic(err) // text is a constant
-	}
-	return v
+	return assert.Must(store.ParseVersion(text)) // text is a constant
 }
 
 // ElectionTimeout is the minimum time before followers replace an unresponsive leader.

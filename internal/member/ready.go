@@ -24,9 +24,7 @@ func (s *Server) runPublish(ctx context.Context, etcd engine.Etcd) {
 	if etcd != nil && !etcd.AwaitSafeToPublish(ctx) || !s.publish(ctx) {
 		return
 	}
-	select {
-	case <-s.Local.Engine.Ready():
-	case <-ctx.Done():
+	if !wait.On(ctx, s.Local.Engine.Ready()) {
 		return
 	}
 	following := s.Local.Etcd() != nil

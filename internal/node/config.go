@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"log/slog"
 	"net"
 	"net/http"
@@ -199,9 +200,7 @@ func (c Config) withDefaults() Config {
 		c.Server.Gone = scaledDown(c.Set)
 		c.Server.PeerURLsOf = c.Set.PeerURLs(c.Server.InitialCluster[c.Server.Name])
 	}
-	if c.Server.Logger == nil {
-		c.Server.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Server.Logger = cmp.Or(c.Server.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // progressInterval is the delay before a member that is loading a long history first reports its
@@ -39,14 +40,8 @@ func (r *loadProgress) end() {
 }
 
 func (r *loadProgress) run(ctx context.Context, l *listeners, log *slog.Logger) {
-	ticker := time.NewTicker(progressInterval)
-	defer ticker.Stop()
-	for tick, next := 1, 1; ; tick++ {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return
-		}
+	ticker := time.Tick(progressInterval)
+	for tick, next := 1, 1; wait.On(ctx, ticker); tick++ {
 		records, all := r.records.Load(), r.all.Load()
 		if all == 0 {
 			next = tick + 1

@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/api/etcdhttp"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -67,9 +68,7 @@ func (g *authGate) awaitAuth(cfg *Config) bool {
 			cfg.Server.Logger.Warn("failed to enable authentication; retrying", "error", err)
 			pause = authRetryInterval
 		}
-		select {
-		case <-time.After(pause):
-		case <-g.member.Done():
+		if wait.Within(pause, g.member.Done()) {
 			return false
 		}
 	}

@@ -167,10 +167,8 @@ func (n *Node) withMachine(stop func() error) error {
 func awaitExtended(done <-chan struct{}, timeout time.Duration, busy func() bool) bool {
 	wasBusy := false
 	for range 1 + maxExtension/extensionStep {
-		select {
-		case <-done:
+		if wait.Within(timeout, done) {
 			return true
-		case <-time.After(timeout):
 		}
 		isBusy := busy()
 		if !isBusy && !wasBusy {

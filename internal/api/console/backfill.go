@@ -40,10 +40,7 @@ func (r *backfill) wait(ctx context.Context, from archive.Store, to *diagnostics
 	r.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, backfillWait)
 	defer cancel()
-	select {
-	case <-ended:
-	case <-ctx.Done():
-	}
+	wait.On(ctx, ended)
 }
 
 // isDue reports whether to start an attempt. r.mu must be held.

@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/attribution"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/watch"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -157,8 +158,7 @@ func (s *changeStream) begin(ctx context.Context) error {
 // run sends events until the client disconnects, the member stops, or the caller loses read
 // permission.
 func (s *changeStream) run(ctx context.Context) {
-	allow := time.NewTicker(authCheckInterval)
-	defer allow.Stop()
+	allow := time.Tick(authCheckInterval)
 	err := s.flush() // an empty event shows the client that the watch has started
 	for err == nil {
 		select {
@@ -169,7 +169,7 @@ func (s *changeStream) run(ctx context.Context) {
 			if err = s.flush(); err == nil {
 				err = s.pause(ctx)
 			}
-		case <-allow.C:
+		case <-allow:
 			if s.member.Auth.RequireReader(ctx, s.spec.Key, s.spec.End) != nil {
 				s.end()
 				return
@@ -189,12 +189,9 @@ func (s *changeStream) run(ctx context.Context) {
 // pause waits for changesInterval and keeps draining the watch in that time. Any change that
 // arrives wakes run again.
 func (s *changeStream) pause(ctx context.Context) error {
-	tick := time.NewTicker(gatherInterval)
-	defer tick.Stop()
+	tick := time.Tick(gatherInterval)
 	for range changesInterval / gatherInterval {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !wait.On(ctx, tick) {
 			return context.Cause(ctx)
 		}
 		if err := s.gather(ctx); err != nil {

@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/kvorum/kvorum/internal/api/console/webui"
+	"github.com/kvorum/kvorum/internal/util/assert"
 )
 
 //go:embed page
@@ -42,10 +43,7 @@ type page struct {
 // staticFiles returns the files by path. They take memory only once the console has been opened.
 var staticFiles = sync.OnceValue(func() map[string]file {
 	files := make(map[string]file)
-	own, err := fs.Sub(pageFiles, "page")
-	if err != nil {
-		panic(err) // the directory is embedded
-	}
+	own := assert.Must(fs.Sub(pageFiles, "page")) // the directory is embedded
 	for _, from := range []fs.FS{own, webui.Files()} {
 		names, _ := fs.Glob(from, "*.*") // the pattern is valid
 		for _, name := range names {

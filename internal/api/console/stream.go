@@ -68,15 +68,14 @@ type membersEvent struct {
 // run sends events until the client disconnects, the member stops, or the caller is no longer
 // authorized.
 func (s *stream) run(ctx context.Context) {
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
+	tick := time.Tick(interval)
 	for {
 		view, err := s.views.get(ctx)
 		if err != nil || s.send(view) != nil {
 			return
 		}
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-s.done:
 			return
 		case <-ctx.Done():

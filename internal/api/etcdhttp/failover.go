@@ -2,6 +2,7 @@ package etcdhttp
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 )
 
@@ -29,12 +30,9 @@ func withFailover(handler http.Handler) http.Handler {
 }
 
 func needsNetworkError(r *http.Request) bool {
-	for _, agent := range networkFailoverAgents {
-		if strings.HasPrefix(r.UserAgent(), agent) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(networkFailoverAgents, func(agent string) bool {
+		return strings.HasPrefix(r.UserAgent(), agent)
+	})
 }
 
 // unavailableFilter drops a response with the status 503.

@@ -30,12 +30,7 @@ func (g *JoinGate) await(ctx context.Context) bool {
 	}
 	ctx, cancel := context.WithDeadline(ctx, g.Expected)
 	defer cancel()
-	select {
-	case <-g.Joined:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return wait.On(ctx, g.Joined)
 }
 
 func (g *JoinGate) isOpen() bool {

@@ -55,11 +55,9 @@ func (s *Service) Shutdown(
 
 func (s *Service) runShutdown(op *operation) {
 	defer s.running.Done()
-	timer := time.NewTimer(shutdownDelay)
-	defer timer.Stop()
 	select {
 	case <-op.forgotten:
-	case <-timer.C:
+	case <-time.After(shutdownDelay):
 	case <-s.ctx.Done():
 		return
 	}

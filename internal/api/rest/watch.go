@@ -151,8 +151,7 @@ func (w *watcher) sendID(revision int64) error {
 
 // run sends events until the client disconnects or the watch is canceled.
 func (w *watcher) run() {
-	heartbeat := time.NewTicker(heartbeatInterval)
-	defer heartbeat.Stop()
+	heartbeat := time.Tick(heartbeatInterval)
 	control := http.NewResponseController(w.ResponseWriter)
 	defer func() { _ = control.SetWriteDeadline(time.Time{}) }() // the connection may be reused
 	for {
@@ -169,7 +168,7 @@ func (w *watcher) run() {
 		}
 		select {
 		case <-w.stream.Wake():
-		case <-heartbeat.C:
+		case <-heartbeat:
 			if _, err := io.WriteString(w, ":\n\n"); err != nil {
 				return
 			}

@@ -111,8 +111,7 @@ func (m *Members) choose(
 	for _, c := range m.conns {
 		probing.Go(func() { c.runProbe(ctx, leader, service, probes) })
 	}
-	notice := time.NewTimer(noticeDelay)
-	defer notice.Stop()
+	notice := time.After(noticeDelay)
 	lastErr := make(map[*conn]error)
 	var finals int
 	for {
@@ -128,7 +127,7 @@ func (m *Members) choose(
 			if finals == len(m.conns) {
 				return nil, p.err
 			}
-		case <-notice.C:
+		case <-notice:
 			waiting(m.missing(leader, lastErr))
 		case <-ctx.Done():
 			return nil, fmt.Errorf("the request was not sent: gave up waiting for %s: %w",

@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
@@ -37,10 +38,7 @@ type record struct {
 }
 
 func (r record) encode() []byte {
-	line, err := json.Marshal(r)
-	if err != nil {
-		panic(err) // cannot fail for strings and integers
-	}
+	line := assert.Must(json.Marshal(r)) // cannot fail for strings and integers
 	line = append(line, '\n')
 	return fmt.Appendf(line, "crc32c=%08x\n",
 		crc32.Checksum(line, crc32.MakeTable(crc32.Castagnoli)))

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -50,8 +52,7 @@ type Registry struct {
 // Find registers this member and waits until the cluster is complete or ctx is done. It returns an
 // error that wraps ErrConflict if retrying cannot help.
 func (r Registry) Find(ctx context.Context) (Members, error) {
-	ticker := time.NewTicker(registryPollInterval)
-	defer ticker.Stop()
+	ticker := time.Tick(registryPollInterval)
 	logged := ""
 	for {
 		members, waits, err := r.poll(ctx)
@@ -68,10 +69,8 @@ func (r Registry) Find(ctx context.Context) (Members, error) {
 			r.Logger.Info("waiting for members to register with the discovery service",
 				"discovery-token", r.Token, "waits-for", waits)
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.On(ctx, ticker) {
 			return nil, context.Cause(ctx)
-		case <-ticker.C:
 		}
 	}
 }

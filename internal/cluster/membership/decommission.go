@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -20,14 +21,8 @@ const decommissionInterval = 10 * time.Second
 func (k Manager) RemoveDecommissioned(
 	ctx context.Context, gone func(context.Context) (func(name string) bool, error),
 ) {
-	tick := time.NewTicker(decommissionInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	tick := time.Tick(decommissionInterval)
+	for wait.On(ctx, tick) {
 		silent := k.unresponsive(ctx)
 		if len(silent) == 0 {
 			continue

@@ -68,9 +68,7 @@ func (k Manager) Reconcile(ctx context.Context) {
 func (k Manager) awaitWork(ctx context.Context) bool {
 	promotes := func(m store.Member) bool { return m.IsLearner && m.AutoPromote }
 	for k.RemoveDeadAfter == 0 && !slices.ContainsFunc(k.MemberTable().Rows, promotes) {
-		select {
-		case <-k.Changed:
-		case <-ctx.Done():
+		if !wait.On(ctx, k.Changed) {
 			return false
 		}
 	}

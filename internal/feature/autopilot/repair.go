@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"sync"
@@ -83,11 +84,7 @@ func (p *repairPoller) step(ctx context.Context) {
 	polls.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for name := range p.blocked {
-		if !slices.Contains(polled, name) {
-			delete(p.blocked, name)
-		}
-	}
+	maps.DeleteFunc(p.blocked, func(name, _ string) bool { return !slices.Contains(polled, name) })
 }
 
 // poll queries the address of the members in at. It returns the reason if a process there is

@@ -161,12 +161,7 @@ func (e *Engine) Etcd() engine.Etcd {
 
 // AwaitCutover implements engine.Engine.
 func (e *Engine) AwaitCutover(ctx context.Context) bool {
-	select {
-	case <-e.switched:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return wait.On(ctx, e.switched)
 }
 
 // retryAfterCutover calls retry once the replica has opened, if err shows that the follower did not
@@ -175,9 +170,7 @@ func (e *Engine) retryAfterCutover(ctx context.Context, err error, retry func() 
 	if !errors.Is(err, ErrCutOver) {
 		return err
 	}
-	select {
-	case <-e.settled:
-	case <-ctx.Done():
+	if !wait.On(ctx, e.settled) {
 		return fmt.Errorf("%w: %w", replica.ErrNotSent, context.Cause(ctx))
 	}
 	if e.native.Load() == nil {

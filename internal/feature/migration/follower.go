@@ -238,8 +238,7 @@ func (m *Follower) Progress(ctx context.Context) ([]core.Progress, error) {
 // TransferLeadership is like replica.Member.TransferLeadership. If to is 0, it prefers etcd.
 func (m *Follower) TransferLeadership(ctx context.Context, to group.MemberID) error {
 	before := m.Leadership().Leader
-	retry := time.NewTicker(m.electionTimeout())
-	defer retry.Stop()
+	retry := time.Tick(m.electionTimeout())
 	for due := true; ; {
 		leader, changed := m.LeaderChanged()
 		if leader != 0 && (leader == to || to == 0 && leader != before) {
@@ -256,7 +255,7 @@ func (m *Follower) TransferLeadership(ctx context.Context, to group.MemberID) er
 		}
 		select {
 		case <-changed:
-		case <-retry.C:
+		case <-retry:
 			due = true
 		case <-ctx.Done():
 			return fmt.Errorf("transfer leadership: %w", context.Cause(ctx))

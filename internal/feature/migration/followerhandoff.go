@@ -54,17 +54,14 @@ const electTimeouts = 3
 // Elect makes the replica.Member that has taken over after the cutover campaign without waiting
 // for an election timeout. It returns once a leader is known, or after electTimeouts.
 func (m *Follower) Elect(ctx context.Context, native *replica.Member) {
-	ticker := time.NewTicker(m.cfg.TickInterval)
-	defer ticker.Stop()
+	ticker := time.Tick(m.cfg.TickInterval)
 	plan := m.plan
 	for range electTimeouts * m.cfg.ElectionTicks {
 		s := native.Leadership()
 		if s.Leader != 0 || plan.isDue(s.Term) && native.Campaign(ctx) != nil {
 			return
 		}
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
+		if !wait.On(ctx, ticker) {
 			return
 		}
 	}

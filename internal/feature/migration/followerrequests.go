@@ -124,10 +124,7 @@ func (m *Follower) ProposeChange(ctx context.Context, change *raftpb.ConfChange)
 	if err != nil {
 		return err
 	}
-	select {
-	case <-p.Done():
-	case <-ctx.Done():
-	}
+	wait.On(ctx, p.Done())
 	result, err := p.GiveUp(context.Cause(ctx))
 	if errors.Is(err, replica.ErrUnknown) && errors.Is(context.Cause(m.ctx), replica.ErrRemoved) {
 		return fmt.Errorf("%w: %w", replica.ErrUnknown, replica.ErrRemoved)

@@ -83,8 +83,7 @@ func (m *Follower) run(c *followerCore, v2 etcddir.V2Data) {
 // serve returns the reason why the member must stop.
 func (l *loop) serve() (err error) {
 	defer recoverRaft(&err)
-	ticker := time.NewTicker(l.cfg.TickInterval)
-	defer ticker.Stop()
+	ticker := time.Tick(l.cfg.TickInterval)
 	l.probeAll()
 	for c := l.core; ; {
 		if err := l.drain(); err != nil {
@@ -101,7 +100,7 @@ func (l *loop) serve() (err error) {
 		select {
 		case <-l.ctx.Done():
 			return context.Cause(l.ctx)
-		case <-ticker.C:
+		case <-ticker:
 			c.tick()
 			if c.leader() == 0 || c.ticks%c.fraction(2) == 0 {
 				l.probeAll()

@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/raft/engine"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -92,12 +93,8 @@ func (m *Migrator) AwaitSafeToPublish(ctx context.Context) bool {
 	if !m.following() {
 		return true
 	}
-	if _, decided := m.cfg.Store.ClusterVersion(); !decided {
-		select {
-		case <-m.etcd.Ready():
-		case <-ctx.Done():
-			return false
-		}
+	if _, decided := m.cfg.Store.ClusterVersion(); !decided && !wait.On(ctx, m.etcd.Ready()) {
+		return false
 	}
 	return !etcdapply.PredatesFollowing(m.member.ClusterVersion()) || m.etcd.AwaitCutover(ctx)
 }

@@ -69,13 +69,12 @@ func (m *Migrator) logUntilCutover(ctx context.Context) bool {
 		log.Info("the members' keys are compared after the cutover; to compare them now, run " +
 			`"kvorum migrate status"`)
 	}
-	tick := time.NewTicker(m.cfg.ElectionTimeout)
-	defer tick.Stop()
+	tick := time.Tick(m.cfg.ElectionTimeout)
 	var logged map[string][]string
 	var warnedAt time.Time
 	for {
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-m.etcd.switched:
 			log.Info("switched to Kvorum's peer protocol; etcd members can no longer take part",
 				"phase", memberspb.PhaseCuttingOver)

@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Lease renewals and other updates fill the reserve with history, which an API server compacts only
@@ -70,12 +71,10 @@ func (g *Guard) compact(ctx context.Context, compacted, keepBytes int64) error {
 	settled, nextAt := g.settled.Advance(g.Store.Revision())
 	revision = min(revision, settled)
 	if revision <= max(compacted, 0) {
-		select {
-		case <-time.After(time.Until(nextAt)):
-			return nil
-		case <-ctx.Done():
+		if !wait.For(ctx, time.Until(nextAt)) {
 			return context.Cause(ctx)
 		}
+		return nil
 	}
 	req := &pb.InternalRaftRequest{Compaction: &pb.CompactionRequest{Revision: revision}}
 	switch err := g.Propose(ctx, req); {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -87,11 +88,8 @@ type Autopilot struct {
 }
 
 func (a *Autopilot) encode() []byte {
-	b, err := json.Marshal(a)
-	if err != nil {
-		panic(err) // cannot happen: a contains only strings, numbers and the current time
-	}
-	return b
+	// It cannot fail: a contains only strings, numbers and the current time
+	return assert.Must(json.Marshal(a))
 }
 
 // decodeAutopilot returns nil if b is malformed.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -37,11 +38,8 @@ type MemberChange struct {
 
 // EncodeMemberChange encodes c as the context of a configuration change.
 func EncodeMemberChange(c MemberChange) []byte {
-	b, err := json.Marshal(c)
-	if err != nil {
-		panic(err) // only a time outside the years 0 to 9999 cannot be encoded
-	}
-	return b
+	// Only a time outside the years 0 to 9999 cannot be encoded.
+	return assert.Must(json.Marshal(c))
 }
 
 // DecodeMemberChange decodes the output of EncodeMemberChange. Empty input yields the zero

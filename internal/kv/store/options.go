@@ -107,9 +107,7 @@ const (
 const maxRangeReaders = 4
 
 func (o Options) withDefaults() Options {
-	if o.Logger == nil {
-		o.Logger = slog.New(slog.DiscardHandler)
-	}
+	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.MemTableBytes = cmp.Or(o.MemTableBytes, DefaultMemTableBytes)
 	o.WriteBufferBytes = cmp.Or(o.WriteBufferBytes, defaultMemTables*o.MemTableBytes)
 	o.BlockCacheBytes = cmp.Or(o.BlockCacheBytes, DefaultBlockCacheBytes)

@@ -256,15 +256,14 @@ func (p *pruner) AwaitPruning(ctx context.Context) error {
 func (p *pruner) await(
 	ctx context.Context, check func() (done bool, err error), interval time.Duration,
 ) error {
-	ticker := time.NewTicker(interval)
-	defer ticker.Stop()
+	ticker := time.Tick(interval)
 	for {
 		done, err := check()
 		if done || err != nil {
 			return err
 		}
 		select {
-		case <-ticker.C:
+		case <-ticker:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-p.db.stop:

@@ -198,10 +198,7 @@ func (l *Log) Close() {
 	l.closed = true
 	l.mu.Unlock()
 	close(l.stop)
-	select {
-	case <-l.done:
-	case <-time.After(closeTimeout):
-	}
+	wait.Within(closeTimeout, l.done)
 	l.mu.Lock()
 	unwritten := l.seq - l.stats.Written - l.stats.Dropped
 	l.mu.Unlock()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/util/netutil"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/transport"
 )
@@ -76,14 +77,8 @@ func (m *startupBarrier) open() {
 // run lets a new cluster hold its first election without the missing members, once they appear to
 // be down.
 func (m *startupBarrier) run(ctx context.Context, electionTimeout time.Duration, log *slog.Logger) {
-	tick := time.NewTicker(electionTimeout)
-	defer tick.Stop()
-	for n := 1; ; n++ {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	tick := time.Tick(electionTimeout)
+	for n := 1; wait.On(ctx, tick); n++ {
 		awaited := m.awaited()
 		if len(awaited) == 0 {
 			return

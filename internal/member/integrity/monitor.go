@@ -165,7 +165,7 @@ func (m *Monitor) Observe() (all []health.Observation) {
 
 // runReports logs corruption, and keeps leadership away from this member while it lasts.
 func (m *Monitor) runReports(ctx context.Context) {
-	for await(ctx, m.reportDue) {
+	for wait.On(ctx, m.reportDue) {
 		logged, failed := "", false
 		for cause := m.Damage(); cause != nil && ctx.Err() == nil; cause = m.Damage() {
 			if cause.Error() != logged {
@@ -205,16 +205,6 @@ func (m *Monitor) handOver(ctx context.Context) {
 	defer cancel()
 	if err := r.TransferLeadership(ctx, to); err != nil {
 		m.cfg.Logger.Warn("failed to transfer leadership; retrying", "error", err)
-	}
-}
-
-// await waits for a signal, and returns false if ctx ends first.
-func await(ctx context.Context, signal <-chan struct{}) bool {
-	select {
-	case <-signal:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

@@ -30,7 +30,7 @@ var errNoSource = errors.New("no other member has supplied an intact copy")
 
 // runRepairs repairs the database whenever it is corrupt, if that is automatic.
 func (m *Monitor) runRepairs(ctx context.Context) {
-	for state := m.member.Store; await(ctx, m.repairDue); {
+	for state := m.member.Store; wait.On(ctx, m.repairDue); {
 		backoff, logged := wait.Backoff{Min: m.cfg.ElectionTimeout / 4, Max: maxRepairBackoff}, ""
 		var leaderless time.Time // the first of the consecutive samples without a leader
 		var failing time.Time    // the first failed repair of a database that cannot serve

@@ -90,7 +90,7 @@ func (m *Monitor) ScrubLog(pace func(int) error) error {
 // runLogRechecks reads a corrupt Raft log again until it is intact, because read errors can pass.
 // The next scrub can be a day away if a check before a stop has found them.
 func (m *Monitor) runLogRechecks(ctx context.Context) {
-	for await(ctx, m.logRecheckDue) {
+	for wait.On(ctx, m.logRecheckDue) {
 		for pause := firstScrubDelay; m.LogDamage() != nil && wait.For(ctx, pause); {
 			began := time.Now()
 			p := &pacer{ctx: ctx, resumed: began}

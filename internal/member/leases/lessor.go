@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/peerrpc"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
 	"github.com/kvorum/kvorum/internal/raft/leadertask"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -43,12 +44,8 @@ func (s *Service) Start(tasks *supervisor.Supervisor) {
 }
 
 func (s *Service) beginTerm(ctx context.Context, term group.Term) error {
-	if s.Hold != nil {
-		select {
-		case <-s.Hold:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+	if s.Hold != nil && !wait.On(ctx, s.Hold) {
+		return ctx.Err()
 	}
 	if etcd := s.Local.Etcd(); etcd != nil {
 		return etcd.ClearCheckpoints(ctx, term)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/util/level"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -94,9 +95,7 @@ func (l *Lessor) Inherit(ctx context.Context, req *wrapperspb.BytesValue) (*empt
 		if !errors.Is(err, lease.ErrNotLeader) {
 			return new(emptypb.Empty), err
 		}
-		select {
-		case <-started:
-		case <-ctx.Done():
+		if !wait.On(ctx, started) {
 			return nil, err
 		}
 	}

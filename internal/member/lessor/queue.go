@@ -95,12 +95,7 @@ func (b *renewalBatch) ttl(index int) (int64, error) {
 // Run sends the batches to the leader until ctx is done.
 func (l *Lessor) Run(ctx context.Context) {
 	defer l.renewals.end()
-	for {
-		select {
-		case <-l.renewals.wake:
-		case <-ctx.Done():
-			return
-		}
+	for wait.On(ctx, l.renewals.wake) {
 		b := l.renewals.take()
 		if b == nil {
 			continue

@@ -74,12 +74,7 @@ func (l *Member) Members() []store.Member { return l.cfg.Store.Members() }
 
 // LookUp returns a row of the member table.
 func (l *Member) LookUp(id group.MemberID) (store.Member, bool) {
-	for _, m := range l.cfg.Store.Members() {
-		if m.ID == id {
-			return m, true
-		}
-	}
-	return store.Member{}, false
+	return l.MemberTable().Lookup(id)
 }
 
 // IsLearner reports whether this member is a learner in etcd's sense. A member that is promoted

@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -82,22 +83,14 @@ func (a *PreferenceAgent) Start(tasks *supervisor.Supervisor) {
 // runOffers sends the leader an offer once per election timeout while this member is a healthy
 // follower.
 func (a *PreferenceAgent) runOffers(ctx context.Context) {
-	select {
-	case <-a.Member.Ready():
-	case <-ctx.Done():
+	if !wait.On(ctx, a.Member.Ready()) {
 		return
 	}
 	self := a.Member.ID()
 	offer, _ := json.Marshal(offerRequest{self, a.Priority}) // never fails
-	tick := time.NewTicker(a.ElectionTimeout)
-	defer tick.Stop()
+	tick := time.Tick(a.ElectionTimeout)
 	var committed group.Index // at the previous tick
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	for wait.On(ctx, tick) {
 		status := a.Replica.Status()
 		applying := status.Applied >= committed
 		committed = status.Committed

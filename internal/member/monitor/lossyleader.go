@@ -154,12 +154,10 @@ func (n *Network) Survey(ctx context.Context) LossyLinks {
 		}
 	}
 	n.mu.Unlock()
-	select {
-	case <-s.done:
-		return s.links
-	case <-ctx.Done():
+	if !wait.On(ctx, s.done) {
 		return nil
 	}
+	return s.links
 }
 
 func (n *Network) collectLossyLinks(ctx context.Context) LossyLinks {

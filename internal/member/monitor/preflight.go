@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/util/textutil"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -50,12 +51,10 @@ func (s *Service) runCheck(ctx context.Context, id, kind string, code health.Cod
 
 func (s *Service) reportPreflight([]byte) (any, error) {
 	run := s.preflight.start(s.Preflight)
-	select {
-	case <-run.done:
-		return run.problem, nil
-	case <-time.After(preflightWait):
+	if !wait.Within(preflightWait, run.done) {
 		return "they have not completed yet: check the disks, and retry with --wait", nil
 	}
+	return run.problem, nil
 }
 
 func (s *Service) reportBackup([]byte) (any, error) {
@@ -70,12 +69,10 @@ func (s *Service) reportBackup([]byte) (any, error) {
 		}
 		return nil
 	})
-	select {
-	case <-run.done:
-		return run.problem, nil
-	case <-time.After(preflightWait): // a share that hangs ignores the context
+	if !wait.Within(preflightWait, run.done) { // a share that hangs ignores the context
 		return "it does not respond: check the share or the object store", nil
 	}
+	return run.problem, nil
 }
 
 // sharedCheck lets concurrent callers share one run of a check.

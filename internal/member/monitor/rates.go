@@ -87,9 +87,7 @@ func (s *Meter) runSamples(ctx context.Context) {
 			at: time.Now(), puts: n.Puts, deletes: n.Deletes, ranges: n.Ranges,
 			txns: txns, bytes: n.PutBytes, applied: uint64(s.Store.Position().Index),
 		})
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !wait.On(ctx, tick.C) {
 			return
 		}
 	}

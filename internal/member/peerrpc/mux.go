@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // The RPC services to which several packages add methods. The names are part of the peer protocol.
@@ -81,10 +82,8 @@ func (m *Mux) service(name string) *grpc.ServiceDesc {
 }
 
 func (m *Mux) awaitStart(ctx context.Context) error {
-	select {
-	case <-m.started:
-		return nil
-	case <-ctx.Done():
+	if !wait.On(ctx, m.started) {
 		return ctx.Err()
 	}
+	return nil
 }

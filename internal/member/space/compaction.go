@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/member/supervisor"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -39,9 +40,7 @@ func (m *Manager) retention() (period time.Duration, revisions int64) {
 // awaitOtherRetention blocks until ctx is done, or the retention differs from the given one.
 func (m *Manager) awaitOtherRetention(ctx context.Context, period time.Duration, revisions int64) {
 	for p, r := period, revisions; p == period && r == revisions; p, r = m.retention() {
-		select {
-		case <-m.Changed:
-		case <-ctx.Done():
+		if !wait.On(ctx, m.Changed) {
 			return
 		}
 	}

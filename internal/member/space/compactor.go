@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -99,15 +100,9 @@ func (c *Compactor) Run(ctx context.Context, h History, log *slog.Logger) {
 	if c.Period != 0 {
 		kind = "periodic"
 	}
-	tick := time.NewTicker(c.step())
-	defer tick.Stop()
+	tick := time.Tick(c.step())
 	c.start(time.Now(), h.Newest())
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	for wait.On(ctx, tick) {
 		if revision := c.due(time.Now(), h.Newest()); revision != 0 && h.IsLeader() {
 			began := time.Now()
 			log.Info("starting auto "+kind+" compaction", "revision", revision)

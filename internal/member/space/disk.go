@@ -132,12 +132,7 @@ func (d *Disk) AwaitSpace(cause error) (mustRetry bool) {
 	}
 	d.failedAt.Store(new(time.Now()))
 	wait.Signal(d.sampleDue)
-	select {
-	case <-time.After(writeRetryInterval):
-		return true
-	case <-*stopping:
-		return false
-	}
+	return !wait.Within(writeRetryInterval, *stopping)
 }
 
 // hasFailedRecently reports whether the disk counts as full, whatever its free space is. That space
@@ -164,9 +159,7 @@ func (d *Disk) Reserve(ctx context.Context, sizeBytes int64) error {
 	for {
 		last := d.latest.Load()
 		wait.Signal(d.sampleDue)
-		select {
-		case <-last.replaced:
-		case <-ctx.Done():
+		if !wait.On(ctx, last.replaced) {
 			return context.Cause(ctx)
 		}
 		now := d.latest.Load()
@@ -225,10 +218,7 @@ func (d *Disk) Observe() []health.Observation {
 func (d *Disk) recentSample() *sample {
 	if last := d.latest.Load(); time.Since(last.at) > 2*quietInterval {
 		wait.Signal(d.sampleDue)
-		select {
-		case <-last.replaced:
-		case <-time.After(sampleInterval):
-		}
+		wait.Within(sampleInterval, last.replaced)
 	}
 	return d.latest.Load()
 }

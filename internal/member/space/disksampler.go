@@ -60,10 +60,7 @@ func (s *sampler) runSampler(ctx context.Context) {
 func (s *sampler) awaitWrite(ctx context.Context) {
 	idleLimit := s.reservedBytes.Load() + s.latest.Load().own.ReserveBytes()/idleShare
 	s.limitBytes.Store(min(s.limitBytes.Load(), idleLimit))
-	select {
-	case <-s.sampleDue:
-	case <-ctx.Done():
-	}
+	wait.On(ctx, s.sampleDue)
 }
 
 // step takes a sample, and acts on it.
@@ -167,12 +164,7 @@ func (s *sampler) logChange(last, now *sample) {
 
 // runReclaimer frees the space of compacted revisions whenever a sample requires that.
 func (d *Disk) runReclaimer(ctx context.Context) {
-	for {
-		select {
-		case <-d.reclaimDue:
-		case <-ctx.Done():
-			return
-		}
+	for wait.On(ctx, d.reclaimDue) {
 		// The store logs a merge that does not fit, and the next sample causes a retry.
 		_ = d.cfg.Store.FreeSpace(ctx, d.latest.Load().own.IsFull())
 		wait.For(ctx, reclaimPause)

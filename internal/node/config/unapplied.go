@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -157,9 +158,7 @@ func intendedFlag(block, name string) *Flag {
 			candidates[name] = name
 		}
 	}
-	for key, flag := range blocks[block] {
-		candidates[key] = flag
-	}
+	maps.Copy(candidates, blocks[block])
 	for synonym, flag := range synonyms {
 		candidates[synonym] = cmp.Or(blocks[block][flag], flag)
 	}

@@ -106,8 +106,7 @@ func (m *memoryManager) run(
 	ctx context.Context, opened <-chan *node.Node, collect chan<- struct{},
 ) {
 	var member *node.Node
-	ticker := time.NewTicker(heapSampleInterval)
-	defer ticker.Stop()
+	ticker := time.Tick(heapSampleInterval)
 	var lastRelease time.Time
 	limitRead := time.Now()
 	// past is a ring buffer of samples. Slots that are not filled yet represent an empty heap.
@@ -120,7 +119,7 @@ func (m *memoryManager) run(
 			check = time.After(burstCheckInterval)
 		}
 		select {
-		case <-ticker.C:
+		case <-ticker:
 		case <-check:
 			if now := readHeapUse(); m.early.end(now) {
 				m.adjust(now)

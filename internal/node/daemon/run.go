@@ -21,6 +21,7 @@ import (
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // shutdownTimeout limits the graceful shutdown of a member.
@@ -140,10 +141,7 @@ func serveUntilDone(ctx context.Context, n *node.Node, log *slog.Logger) error {
 	case <-ctx.Done():
 	case <-n.Done():
 	}
-	select {
-	case <-ctx.Done():
-	case <-n.Done():
-	}
+	wait.On(ctx, n.Done())
 	err := n.Close()
 	if errors.Is(err, member.ErrRemoved) { // the signal to stop closely followed the removal
 		return nil

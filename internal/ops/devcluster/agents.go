@@ -74,8 +74,7 @@ func (c *Cluster) serveAgent(ctx context.Context, name string, conn net.Conn) {
 	defer c.narrate(0) // no other member may be left to report
 	defer close(at.ended)
 	out, in := json.NewEncoder(conn), json.NewDecoder(conn)
-	tick := time.NewTicker(reportInterval)
-	defer tick.Stop()
+	tick := time.Tick(reportInterval)
 	for done := make(chan struct{}); ; {
 		var report Report
 		if out.Encode(Order{c.links.from(name)}) != nil || in.Decode(&report) != nil {
@@ -86,7 +85,7 @@ func (c *Cluster) serveAgent(ctx context.Context, name string, conn net.Conn) {
 		c.narrate(narrationDelay)
 		select {
 		case done = <-at.hurry:
-		case <-tick.C:
+		case <-tick:
 			done = make(chan struct{})
 		case <-ctx.Done():
 			return

@@ -372,8 +372,7 @@ func (c *Cluster) waitReady(ctx context.Context, i int) error {
 		return err
 	}
 	defer conn.Close()
-	ticker := time.NewTicker(readyInterval)
-	defer ticker.Stop()
+	ticker := time.Tick(readyInterval)
 	for {
 		expectsQuorum := c.running() >= c.layout.Load().quorum() && !c.links.anyCut()
 		err := probeReady(ctx, conn, expectsQuorum)
@@ -390,7 +389,7 @@ func (c *Cluster) waitReady(ctx context.Context, i int) error {
 				return fmt.Errorf("%s is not ready yet: %w", m.Name, err)
 			}
 			late.Reset(readyTimeout)
-		case <-ticker.C:
+		case <-ticker:
 		}
 	}
 }

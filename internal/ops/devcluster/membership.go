@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
 	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // exitTimeout is how long a removed node may take to exit on its own.
@@ -62,8 +63,7 @@ func (c *Cluster) add(ctx context.Context, req Request) error {
 func waitNamed(ctx context.Context, conn *client.Client, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	ticker := time.NewTicker(readyInterval)
-	defer ticker.Stop()
+	ticker := time.Tick(readyInterval)
 	for {
 		names, err := memberNames(ctx, conn)
 		if slices.Contains(names, name) {
@@ -73,7 +73,7 @@ func waitNamed(ctx context.Context, conn *client.Client, name string) error {
 		case <-ctx.Done():
 			return fmt.Errorf("%s has not appeared in the member list yet: %w", name,
 				cmp.Or(err, ctx.Err()))
-		case <-ticker.C:
+		case <-ticker:
 		}
 	}
 }
@@ -255,16 +255,13 @@ func (c *Cluster) remove(ctx context.Context, req Request) error {
 // removeWhenHealthy removes a member. It retries until the members have been connected for long
 // enough to accept a membership change.
 func removeWhenHealthy(ctx context.Context, conn *client.Client, id uint64) error {
-	ticker := time.NewTicker(readyInterval)
-	defer ticker.Stop()
+	ticker := time.Tick(readyInterval)
 	for {
 		_, err := conn.MemberRemove(ctx, id)
 		if !errhint.Same(err, rpctypes.ErrGRPCUnhealthy) {
 			return err
 		}
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
+		if !wait.On(ctx, ticker) {
 			return err
 		}
 	}

@@ -2,6 +2,7 @@ package errhint
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -38,10 +39,5 @@ func Usable(hint string, exists func(flag string) bool) string {
 }
 
 func allExist(flags []string, exists func(string) bool) bool {
-	for _, name := range flags {
-		if !exists(name) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(flags, func(name string) bool { return !exists(name) })
 }

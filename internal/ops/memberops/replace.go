@@ -172,8 +172,7 @@ func (r *Replacement) status(ctx context.Context, m *memberspb.Member) (*pb.Stat
 
 // Finish waits until the leader has swapped the old member for the new one.
 func (r *Replacement) Finish(ctx context.Context) (*memberspb.ListResponse, error) {
-	ticker := time.NewTicker(replacePollInterval)
-	defer ticker.Stop()
+	ticker := time.Tick(replacePollInterval)
 	last := ""
 	for {
 		list, err := r.list(ctx)
@@ -197,7 +196,7 @@ func (r *Replacement) Finish(ctx context.Context) (*memberspb.ListResponse, erro
 					"new member has caught up; to resume waiting, run \"kvorum member replace %s "+
 					"%s\"", ID(r.Old),
 					strings.Join(r.PeerURLs, ","))
-		case <-ticker.C:
+		case <-ticker:
 		}
 	}
 }

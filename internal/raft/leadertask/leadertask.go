@@ -3,6 +3,7 @@ package leadertask
 import (
 	"context"
 
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -24,9 +25,7 @@ func Run(ctx context.Context, m Member, task func(ctx context.Context, term grou
 		if now := m.Leadership(); now.Role == replica.Leader {
 			runUntil(ctx, changed, func(ctx context.Context) { task(ctx, now.Term) })
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if !wait.On(ctx, changed) {
 			return
 		}
 	}
@@ -41,10 +40,7 @@ func runUntil(ctx context.Context, changed <-chan struct{}, f func(context.Conte
 		defer close(done)
 		f(ctx)
 	}()
-	select {
-	case <-changed:
-	case <-ctx.Done():
-	}
+	wait.On(ctx, changed)
 	end()
 	<-done
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -165,10 +166,8 @@ func (l identityLine) encode() []byte { return encodeLine(l) }
 
 // encodeLine returns a file with one line of JSON and one with its checksum.
 func encodeLine(content any) []byte {
-	line, err := json.Marshal(content)
-	if err != nil {
-		panic(err) // cannot happen: content has only strings, numbers and booleans
-	}
+	// It cannot fail: content has only strings, numbers and booleans
+	line := assert.Must(json.Marshal(content))
 	return withChecksum(line)
 }
 

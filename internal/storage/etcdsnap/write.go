@@ -15,6 +15,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
@@ -177,22 +178,9 @@ func (s State) buckets() []bucket {
 
 func number(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 
-// mustJSON encodes a value that contains only strings, numbers and booleans, which cannot fail.
-func mustJSON(v any) []byte {
-	b, err := json.Marshal(v)
-	if err != nil {
-		panic(err)
-	}
-	return b
-}
-
 // message encodes a protobuf message deterministically.
 func message(m proto.Message) []byte {
-	b, err := wire.MarshalLax(m)
-	if err != nil {
-		panic(err) // cannot happen: the messages have no required fields
-	}
-	return b
+	return assert.Must(wire.MarshalLax(m)) // the messages have no required fields
 }
 
 func (s State) meta() bucket {
@@ -301,3 +289,5 @@ func (s State) leases(put func(key, value []byte) error) error {
 		return put(number(uint64(l.ID)), value)
 	})
 }
+
+func mustJSON(v any) []byte { return assert.Must(json.Marshal(v)) }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -40,10 +41,7 @@ func (c *healthCache) get(member *member.Server) health.Findings {
 	}
 	if done := c.running; done != nil {
 		c.mu.Unlock()
-		select {
-		case <-done:
-		case <-time.After(healthWait):
-		}
+		wait.Within(healthWait, done)
 		c.mu.Lock()
 	}
 	return c.findings

@@ -36,3 +36,11 @@ func That(holds bool, format string, args ...any) {
 		_ = Failed(format, args...)
 	}
 }
+
+// Must returns the result of a call that cannot fail with its arguments, and panics if it has.
+func Must[T any](result T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return result
+}

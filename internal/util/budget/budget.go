@@ -209,8 +209,7 @@ func (b *Budget) acquire(ctx context.Context, n, totalBytes int64) error {
 	defer b.waiters.Add(-1)
 	ctx, cancel := LimitWait(ctx)
 	defer cancel()
-	retry := time.NewTicker(reclaimInterval) // a holder may have stalled in the meantime
-	defer retry.Stop()
+	retry := time.Tick(reclaimInterval) // a holder may have stalled in the meantime
 	for {
 		released := b.nextRelease()
 		if b.tryAcquire(n, totalBytes) {
@@ -218,7 +217,7 @@ func (b *Budget) acquire(ctx context.Context, n, totalBytes int64) error {
 		}
 		select {
 		case <-released:
-		case <-retry.C:
+		case <-retry:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

@@ -1,6 +1,7 @@
 package fdlimit
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -84,9 +85,7 @@ func Listen(l net.Listener, kind Kind, log *slog.Logger) net.Listener {
 	if !ok {
 		return l
 	}
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
+	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	return &listener{Listener: l, limit: limit, below: kind.below(limit), log: log, now: time.Now}
 }
 

@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"sync"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -36,7 +38,7 @@ func Flush(log *slog.Logger) {
 	idle := h.queue.idle
 	h.queue.mu.Unlock()
 	if idle != nil {
-		await(idle, flushTimeout)
+		wait.Within(flushTimeout, idle)
 	}
 }
 
@@ -64,7 +66,7 @@ func (h handler) Handle(ctx context.Context, r slog.Record) error {
 	})
 	if allowed > 0 {
 		began := time.Now()
-		await(written, allowed)
+		wait.Within(allowed, written)
 		q.mu.Lock()
 		q.waited += time.Since(began)
 		q.mu.Unlock()
@@ -122,14 +124,5 @@ func (q *queue) runWrites() {
 			slog.New(q.root).Warn("dropped log messages because the log output was blocked",
 				"count", dropped)
 		}
-	}
-}
-
-func await(done <-chan struct{}, timeout time.Duration) {
-	timer := time.NewTimer(timeout)
-	defer timer.Stop()
-	select {
-	case <-done:
-	case <-timer.C:
 	}
 }

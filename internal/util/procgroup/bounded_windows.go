@@ -4,6 +4,8 @@ import (
 	"context"
 	"os/exec"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // RunBounded runs a short, non-interactive command such as a health check. The command
@@ -17,10 +19,8 @@ func RunBounded(ctx context.Context, cmd *exec.Cmd) error {
 	}
 	defer g.close()
 	defer g.terminate(0)
-	select {
-	case <-g.ended:
-		return g.err
-	case <-ctx.Done():
+	if !wait.On(ctx, g.ended) {
 		return context.Cause(ctx)
 	}
+	return g.err
 }

@@ -201,12 +201,11 @@ func terminateGroup(id int, grace time.Duration, reaped func() bool) {
 	_ = syscall.Kill(-id, syscall.SIGCONT)
 	kill := time.NewTimer(grace)
 	defer kill.Stop()
-	poll := time.NewTicker(groupPoll)
-	defer poll.Stop()
+	poll := time.Tick(groupPoll)
 	killed := false
 	for !reaped() || groupExists(id) {
 		select {
-		case <-poll.C:
+		case <-poll:
 		case <-kill.C:
 			if killed && reaped() {
 				return // only unreaped zombies are left

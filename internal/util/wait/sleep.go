@@ -6,13 +6,4 @@ import (
 )
 
 // For waits for d, and reports whether d elapsed before ctx was canceled.
-func For(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
+func For(ctx context.Context, d time.Duration) bool { return On(ctx, time.After(d)) }

@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/replica/core"
 )
 
@@ -127,9 +128,6 @@ func (p *player) playElection(members []string) (err error) {
 }
 
 func parseSlot(word string) slot {
-	n, err := strconv.Atoi(word)
-	if err != nil {
-		panic(err) // the scripts are constants
-	}
+	n := assert.Must(strconv.Atoi(word)) // the scripts are constants
 	return slot(n)
 }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // DiskFaults describes the faults of a Disk. The zero value is a healthy disk.
@@ -79,9 +81,7 @@ func (d *Disk) Close() error {
 		d.handles.Wait()
 		close(closed)
 	}()
-	select {
-	case <-closed:
-	case <-time.After(closeTimeout):
+	if !wait.Within(closeTimeout, closed) {
 		return fmt.Errorf("failed to unmount %s: files are still open", d.dir)
 	}
 	if err := d.server.Unmount(); err != nil {

@@ -64,9 +64,7 @@ func (b *backlog) put(ctx context.Context, p chunk) error {
 			wait.Signal(b.nonEmpty)
 			return nil
 		}
-		select {
-		case <-b.notFull:
-		case <-ctx.Done():
+		if !wait.On(ctx, b.notFull) {
 			return ctx.Err()
 		}
 	}

@@ -323,8 +323,7 @@ const saveNoteInterval = time.Minute
 func (d *delivery) deliver(ctx context.Context) error {
 	save := time.NewTimer(0)
 	defer save.Stop()
-	check := time.NewTicker(checkInterval)
-	defer check.Stop()
+	check := time.Tick(checkInterval)
 	var noted time.Time // when a failure to save was last reported
 	for sizeBytes := int64(0); ; {
 		p, ok := d.source.out.take(d.Batch)
@@ -355,7 +354,7 @@ func (d *delivery) deliver(ctx context.Context) error {
 		select {
 		case <-d.source.out.nonEmpty:
 		case <-save.C:
-		case <-check.C:
+		case <-check:
 			if err := d.checkTarget(ctx); err != nil {
 				return err
 			}

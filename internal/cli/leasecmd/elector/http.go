@@ -68,8 +68,7 @@ func (e *Elector) serveEvents(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	s, changed := e.State()
 	setToken(w, s)
-	beat := time.NewTicker(heartbeat)
-	defer beat.Stop()
+	beat := time.Tick(heartbeat)
 	for sent := (*State)(nil); ; {
 		if sent == nil || *sent != s {
 			text, err := json.Marshal(s)
@@ -87,7 +86,7 @@ func (e *Elector) serveEvents(w http.ResponseWriter, r *http.Request) {
 		}
 		select {
 		case <-changed:
-		case <-beat.C:
+		case <-beat:
 			if _, err := fmt.Fprint(w, ":\n\n"); err != nil || out.Flush() != nil {
 				return
 			}

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
@@ -126,15 +128,6 @@ func appendData(b []byte, field protowire.Number, data []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(b, field, protowire.BytesType), data)
 }
 
-// mustMarshal encodes a message of package raftpb, which has no field that can fail to encode.
-func mustMarshal(m proto.Message) []byte {
-	b, err := proto.Marshal(m)
-	if err != nil {
-		panic(err)
-	}
-	return b
-}
-
 // Snapshot is a snapshot record in the WAL. It states that the database contains all entries up to
 // Index.
 type Snapshot struct {
@@ -199,10 +192,7 @@ func isTorn(b []byte, offset int64) bool {
 }
 
 func allZero(b []byte) bool {
-	for _, c := range b {
-		if c != 0 {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(b, func(c byte) bool { return c != 0 })
 }
+
+func mustMarshal(m proto.Message) []byte { return assert.Must(proto.Marshal(m)) }

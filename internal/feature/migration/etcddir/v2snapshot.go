@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
+	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/internal/util/bounded"
 )
 
@@ -210,11 +211,4 @@ func encodeV2Snapshot(s *raftpb.Snapshot) []byte {
 	return appendData(appendNumber(nil, 1, uint64(crc32.Checksum(data, castagnoli))), 2, data)
 }
 
-// mustJSON encodes a value that has no field that can fail to encode.
-func mustJSON(v any) []byte {
-	b, err := json.Marshal(v)
-	if err != nil {
-		panic(err)
-	}
-	return b
-}
+func mustJSON(v any) []byte { return assert.Must(json.Marshal(v)) }

@@ -12,6 +12,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/util/assert"
 )
 
 const (
@@ -56,10 +58,7 @@ func (s streamType) heartbeat() []byte {
 // mustEncode returns a message with its length prefix. A Raft message has no field that can fail to
 // encode.
 func mustEncode(m *raftpb.Message) []byte {
-	b, err := proto.MarshalOptions{}.MarshalAppend(make([]byte, lengthBytes), m)
-	if err != nil {
-		panic(err)
-	}
+	b := assert.Must(proto.MarshalOptions{}.MarshalAppend(make([]byte, lengthBytes), m))
 	binary.BigEndian.PutUint64(b, uint64(len(b)-lengthBytes))
 	return b
 }

@@ -235,15 +235,14 @@ func (t *Transport) serveStream(w http.ResponseWriter, r *http.Request) {
 	if kind == messageStream {
 		queue = p.queue
 	}
-	ticker := time.NewTicker(heartbeatInterval)
-	defer ticker.Stop()
+	ticker := time.Tick(heartbeatInterval)
 	for err := conn.write(kind.heartbeat(), true); err == nil; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-r.Context().Done():
 			return
-		case <-ticker.C:
+		case <-ticker:
 			err = conn.write(kind.heartbeat(), true)
 		case frame := <-queue:
 			err = conn.write(frame, len(queue) == 0)

@@ -137,9 +137,7 @@ func (p *peer) release(frame []byte) {
 // awaitSent waits until the open stream, if there is one, has sent all queued messages.
 func (p *peer) awaitSent(ctx context.Context) {
 	for p.queuedBytes.Load() > 0 && p.postQueue() == nil {
-		select {
-		case <-p.emptied:
-		case <-ctx.Done():
+		if !wait.On(ctx, p.emptied) {
 			return
 		}
 	}

@@ -245,12 +245,10 @@ func (m *Member) Stop(grace time.Duration) error {
 	if err := terminate(r.cmd.Process, r.stdin); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return fmt.Errorf("stop %s: %w", m.Name, err)
 	}
-	timer := time.NewTimer(grace)
-	defer timer.Stop()
 	select {
 	case <-r.done:
 		return nil
-	case <-timer.C:
+	case <-time.After(grace):
 		return errors.Join(fmt.Errorf("stop %s (grace period %v): %w", m.Name, grace, ErrKilled),
 			m.Kill())
 	}

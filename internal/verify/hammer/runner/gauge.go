@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -125,16 +126,9 @@ func (g *Gauge) run(ctx context.Context) {
 // would show in the measured latencies.
 func (g *Gauge) follow(ctx context.Context, p *Process, from time.Duration) {
 	p.read(ctx, g)
-	next := time.NewTimer(from)
-	defer next.Stop()
-	for began := time.Now().Add(from); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-next.C:
-		}
+	began := time.Now().Add(from)
+	for pause := from; wait.For(ctx, pause); pause = Every - time.Since(began)%Every {
 		p.read(ctx, g)
-		next.Reset(Every - time.Since(began)%Every)
 	}
 }
 

@@ -3,6 +3,7 @@ package simdisk
 import (
 	"iter"
 	mathbits "math/bits"
+	"slices"
 )
 
 // bits is a growable set of small integers.
@@ -24,12 +25,7 @@ func (b bits) clear(i int) {
 }
 
 func (b bits) empty() bool {
-	for _, w := range b {
-		if w != 0 {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(b, func(w uint64) bool { return w != 0 })
 }
 
 // all yields the elements in ascending order. The set must not change during the iteration.

@@ -138,10 +138,5 @@ func (n *node) afterCrash(survives func() bool) *node {
 }
 
 func allZero(p []byte) bool {
-	for _, b := range p {
-		if b != 0 {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(p, func(b byte) bool { return b != 0 })
 }

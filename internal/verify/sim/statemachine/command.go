@@ -8,15 +8,12 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/util/assert"
 )
 
 // Encode encodes a request as a store command.
 func Encode(req *pb.InternalRaftRequest) []byte {
-	b, err := command.Encode(req)
-	if err != nil {
-		panic(err) // the simulator built the request
-	}
-	return b
+	return assert.Must(command.Encode(req)) // the simulator built the request
 }
 
 // Decode is the inverse of Encode. It also accepts a compressed command.
