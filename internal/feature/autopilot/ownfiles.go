@@ -19,9 +19,6 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// Enabled reports whether this member runs with autopilot, and therefore repairs its own files.
-func (p *Pilot) Enabled() bool { return p.enabled() }
-
 // ownFiles watches this member's data directory. It belongs to one goroutine.
 type ownFiles struct {
 	*Pilot
@@ -31,11 +28,11 @@ type ownFiles struct {
 
 func (f *ownFiles) step(ctx context.Context) {
 	table := f.store().MemberTable()
-	own, found := table.Lookup(f.cfg.ID)
+	own, found := table.Lookup(f.id)
 	if !found || !f.isReady() {
 		return
 	}
-	if last := f.store().Autopilot().Last; last.Old == f.cfg.ID && table.Config.Contains(last.New) {
+	if last := f.store().Autopilot().Last; last.Old == f.id && table.Config.Contains(last.New) {
 		// The process was interrupted between the grant and the move of its files.
 		f.stopForRepair(ctx, "the cluster is already replacing this member")
 		return
@@ -50,7 +47,7 @@ func (f *ownFiles) step(ctx context.Context) {
 		}
 		return
 	}
-	if f.store().AlarmActive(pb.AlarmType_CORRUPT, f.cfg.ID) {
+	if f.store().AlarmActive(pb.AlarmType_CORRUPT, f.id) {
 		f.setBlocked(f.cfg.Name, errDiverged)
 		return
 	}
@@ -83,33 +80,33 @@ func (f *ownFiles) mayStop(ctx context.Context, table store.MemberTable, own sto
 }
 
 func (f *ownFiles) stopForRepair(ctx context.Context, reason string) {
-	ctx, cancel := context.WithTimeout(ctx, f.cfg.ElectionTimeout)
+	ctx, cancel := context.WithTimeout(ctx, f.cfg.ElectionTimeout())
 	defer cancel()
-	_ = f.member.HandOver(ctx) // otherwise the others elect a leader
+	_ = f.member.Cluster.HandOver(ctx) // otherwise the others elect a leader
 	cause := member.ErrNeedsRepair
-	if id, err := f.member.VerifyFiles(); err == nil && id.Disk != f.cfg.Disk {
+	if id, err := f.member.VerifyFiles(); err == nil && id.Disk != f.member.Local.Disk() {
 		cause = member.ErrOutdated // for example, a volume was mounted over the directory
 	}
-	f.member.Fail(fmt.Errorf("%w: %s", cause, reason))
+	f.member.Local.Fail(fmt.Errorf("%w: %s", cause, reason))
 }
 
 // record publishes the location of this member's files, and completes the record of the replacement
 // that added this member.
 func (f *ownFiles) record(ctx context.Context, clusterLevel uint64) error {
 	location := bootstrap.Locate(f.cfg.DataDir, f.cfg.LogDir)
-	location.Member = f.cfg.ID
+	location.Member = f.id
 	if clusterLevel < level.MountSources {
 		location.DataSource, location.LogSource = "", ""
 	}
 	state := f.store().Autopilot()
-	was, known := state.Location(f.cfg.ID)
+	was, known := state.Location(f.id)
 	if was == location {
 		return nil
 	}
 	change := command.Autopilot{Location: &location}
-	if !known && state.Last.New == f.cfg.ID {
+	if !known && state.Last.New == f.id {
 		reason := "there were no old files to keep"
-		name := bootstrap.KeptName(f.cfg.ID, f.store().MemberTable().Lineage)
+		name := bootstrap.KeptName(f.id, f.store().MemberTable().Lineage)
 		all, err := datadir.ListKept(f.cfg.FS, f.cfg.DataDir, f.cfg.LogDir)
 		if i := slices.IndexFunc(all, func(k datadir.Kept) bool { return k.Name == name }); i >= 0 {
 			reason = "the old files are kept in " + strings.Join(all[i].Paths, " and ")
@@ -117,7 +114,7 @@ func (f *ownFiles) record(ctx context.Context, clusterLevel uint64) error {
 			reason = "failed to list the old files: " + err.Error()
 		}
 		change.Action = command.NewAction(command.ActionRejoin, time.Now(),
-			fmt.Sprintf("member %s (%s) has replaced member %s", f.cfg.Name, f.cfg.ID,
+			fmt.Sprintf("member %s (%s) has replaced member %s", f.cfg.Name, f.id,
 				state.Last.Old),
 			"it has caught up with the leader; "+reason)
 	}
@@ -131,7 +128,7 @@ func (p *Pilot) damage() string {
 	switch {
 	case errors.Is(err, datadir.ErrDamaged):
 		return err.Error()
-	case err == nil && id.Disk != p.cfg.Disk:
+	case err == nil && id.Disk != p.member.Local.Disk():
 		return fmt.Sprintf("the files in %s were deleted or replaced while the member was running",
 			p.cfg.DataDir)
 	}

@@ -5,24 +5,19 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/member/admission"
+	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
-	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/disk"
@@ -39,44 +34,23 @@ const (
 	checkInterval = 250 * time.Millisecond
 )
 
-// Member holds the operations that a Pilot uses. They must be safe for concurrent use.
+// Member is the member on which a Pilot runs. Tests replace the fields after the first.
 type Member struct {
-	Local
-	Store     Store
-	Admission *admission.Cluster
-	// VerifyFiles checks the data directory; see datadir.Verify.
-	VerifyFiles func() (datadir.Identity, error)
-	// Quota returns the quota that the member enforces. OverQuota reports whether req exceeds it.
-	Quota     func() int64
-	OverQuota func(req proto.Message) bool
+	*member.Assembly
+	Store Store
+	// Quota returns the quota that the member enforces.
+	Quota func() int64
 	// ShortOfDisk reports whether a lack of disk space limits the writes of the whole cluster.
 	ShortOfDisk func() bool
-	// LogBytes returns the size of the Raft log.
-	LogBytes func() int64
-
 	// QuorumProgress confirms that there is a quorum, and returns the leader's view of the members.
 	QuorumProgress func(ctx context.Context) ([]core.Progress, error)
 	// UsesWitness reports whether the member leads with the vote of the witness.
 	UsesWitness func() bool
 	// Ping makes a round trip to a voter or the witness.
 	Ping func(ctx context.Context, id group.MemberID) error
-	// ServeReport answers the Reports of all members, which returns the JSON of those that respond.
-	ServeReport func(kind string, report func(query []byte) (any, error))
-	Reports     func(ctx context.Context, kind string) map[group.MemberID][]byte
-
-	Propose func(ctx context.Context, req *pb.InternalRaftRequest) error
-	Change  func(ctx context.Context, c membership.Change) (store.MemberTable, error)
-	// HandOver transfers leadership if the member is the leader.
-	HandOver func(ctx context.Context) error
-}
-
-// Local is the part of local.Member that a Pilot uses.
-type Local interface {
-	Ready() <-chan struct{}
-	Leadership() core.Status
-	// Connected reports whether a peer is reachable.
-	Connected(id group.MemberID) bool
-	Fail(reason error)
+	// Responses returns the JSON of a report from the members that respond.
+	Responses func(ctx context.Context, kind string) map[group.MemberID][]byte
+	Propose   func(ctx context.Context, req *pb.InternalRaftRequest) error
 }
 
 // Store is the part of store.Store that a Pilot uses.
@@ -89,18 +63,9 @@ type Store interface {
 	HistoryBytes() int64
 	MemberTable() store.MemberTable
 	PhysicalBytes() int64
-	Pruning() bool
 	Revision() int64
 	RevisionKeeping(keepBytes int64) (int64, error)
 	SizeBytes() int64
-}
-
-// Histories is a member's record of its own history, and of the peers that have another one.
-type Histories interface {
-	// Own returns the member's history, or nil if it has none yet.
-	Own() *history.History
-	// Compare records a conflict if the process at a member's address has another history.
-	Compare(id group.MemberID, theirs *history.History)
 }
 
 // Scope is what autopilot manages in a logical cluster. The cluster's root replaces its members and
@@ -114,39 +79,16 @@ const (
 	AlarmsAndHistory       // also compacts the history near the quota
 )
 
-// Config configures a Pilot.
-type Config struct {
-	// Enabled is --autopilot. IfNew limits it to a cluster that this member bootstraps, or in which
-	// a member has run with autopilot.
-	Enabled, IfNew bool
-	// Scope replaces Enabled in a logical cluster, and is nil elsewhere. Its result may change.
-	Scope func() Scope
-	// FixedQuota is set if the member does not follow the automatic quota.
-	FixedQuota bool
-	// ReplaceInterval is the minimum time between two replacements. 0 means DefaultReplaceInterval.
-	ReplaceInterval time.Duration
-
-	// Cluster, ID, Name and Disk identify the member, and Since is its start time.
-	Cluster    uint64
-	ID         group.MemberID
-	Name, Disk string
-	Since      time.Time
-
-	FS              vfs.FS
-	DataDir, LogDir string
-	// Client polls the addresses of unreachable members.
-	Client          bootstrap.PeerClient
-	ElectionTimeout time.Duration
-	Histories       Histories
-	Logger          *slog.Logger
-}
-
 // Pilot runs autopilot on one member, and holds the part of its state that is not replicated. Every
 // member has one, because a member without autopilot still reports to those with it. Its methods
 // are safe for concurrent use.
 type Pilot struct {
-	cfg    Config
-	member Member
+	cfg       member.Config
+	member    Member
+	id        group.MemberID
+	clusterID uint64
+	// scope replaces cfg.Autopilot in a logical cluster, and is nil elsewhere. It may change.
+	scope func() Scope
 	// compacting is held while this member proposes a compaction.
 	compacting sync.Mutex
 	// adopted is set if the data directory has datadir.AutopilotFile.
@@ -160,16 +102,12 @@ type Pilot struct {
 	outgrown []string
 }
 
-// New returns a Pilot. It does not call the member, whose engine need not be open yet.
-func New(cfg Config, m Member) *Pilot {
-	return &Pilot{cfg: cfg, member: m, blocked: make(map[string]string)}
-}
-
 // Start is the Pilot's supervisor.Component. The tasks are separate so that a slow peer does not
 // delay a compaction.
 func (p *Pilot) Start(tasks *supervisor.Supervisor) {
-	p.member.ServeReport(reportKind, func([]byte) (any, error) { return p.ownReport(), nil })
-	if p.cfg.Scope != nil {
+	report := func([]byte) (any, error) { return p.ownReport(), nil }
+	p.member.Reports.ServeReport(reportKind, report)
+	if p.scope != nil {
 		space, journal := &spaceManager{Pilot: p}, &journalLogger{Pilot: p}
 		tasks.GoEvery(quotaInterval, func(ctx context.Context) {
 			if p.disarms() {
@@ -179,7 +117,7 @@ func (p *Pilot) Start(tasks *supervisor.Supervisor) {
 			}
 		})
 	}
-	if !p.cfg.Enabled {
+	if !p.cfg.Autopilot {
 		return
 	}
 	repeat := func(interval time.Duration, step supervisor.Task) {
@@ -220,21 +158,22 @@ func (p *Pilot) Active() bool {
 // disarms is like Active, but also holds if autopilot only clears alarms.
 func (p *Pilot) disarms() bool {
 	return p.Active() ||
-		p.cfg.Scope != nil && p.cfg.Scope() == Alarms && p.store().FeatureLevel() >= level.Autopilot
+		p.scope != nil && p.scope() == Alarms && p.store().FeatureLevel() >= level.Autopilot
 }
 
-// enabled reports whether this member runs with autopilot; see Config.IfNew.
+// enabled reports whether this member runs with autopilot; see member.Config.AutopilotIfNew.
 func (p *Pilot) enabled() bool {
-	if p.cfg.Scope != nil {
-		return p.cfg.Scope() == AlarmsAndHistory
+	if p.scope != nil {
+		return p.scope() == AlarmsAndHistory
 	}
-	return p.cfg.Enabled && (!p.cfg.IfNew || p.adopted.Load() || p.store().Autopilot().HasRun())
+	return p.cfg.Autopilot &&
+		(!p.cfg.AutopilotIfNew || p.adopted.Load() || p.store().Autopilot().HasRun())
 }
 
 // Adopt reads from the data directory whether the cluster has autopilot. If create is set, it first
 // records that it has.
 func (p *Pilot) Adopt(create bool) error {
-	if !p.cfg.IfNew || p.adopted.Load() {
+	if !p.cfg.AutopilotIfNew || p.adopted.Load() {
 		return nil
 	}
 	path := p.cfg.FS.PathJoin(p.cfg.DataDir, datadir.AutopilotFile)
@@ -249,9 +188,12 @@ func (p *Pilot) Adopt(create bool) error {
 	return nil
 }
 
+// hasFixedQuota reports whether the member ignores the automatic quota.
+func (p *Pilot) hasFixedQuota() bool { return p.cfg.QuotaBytes != 0 || p.scope != nil }
+
 // isReady reports whether the member serves clients.
 func (p *Pilot) isReady() bool {
-	return wait.IsClosed(p.member.Ready())
+	return wait.IsClosed(p.member.Local.Ready())
 }
 
 // journalLogger logs the actions of all members that were taken since this member started.
@@ -262,7 +204,7 @@ type journalLogger struct {
 
 func (l *journalLogger) step(context.Context) {
 	for _, e := range l.store().Autopilot().Journal {
-		if e.Sequence > l.logged && e.Time.After(l.cfg.Since) {
+		if e.Sequence > l.logged && e.Time.After(l.member.Since) {
 			l.cfg.Logger.Info("autopilot: "+e.Summary, "action", string(e.Kind), "reason", e.Reason)
 		}
 		l.logged = max(l.logged, e.Sequence)
@@ -286,13 +228,13 @@ func (p *Pilot) ownReport() Report {
 		Damage: p.damage(), BudgetBytes: p.member.Admission.Limits().TotalBytes,
 		DiskIndex:  true,
 		QuotaBytes: p.member.Quota(), MachineBytes: budget.MachineMemory(os.DirFS("/")),
-		AutoQuota: p.enabled() && !p.cfg.FixedQuota,
+		AutoQuota: p.enabled() && !p.hasFixedQuota(),
 	}
 	if usage, err := disk.Usage(p.cfg.FS, p.cfg.DataDir); err == nil {
 		r.FreeBytes = int64(usage.AvailBytes)
 		r.DiskBytes = r.FreeBytes + p.store().PhysicalBytes()
 		if p.cfg.LogDir == "" {
-			r.DiskBytes += p.member.LogBytes()
+			r.DiskBytes += p.member.Local.Status().LogBytes
 		}
 		// The quota leaves room for one set of kept files. Unreadable files count as used space.
 		kept, _ := datadir.ListKept(p.cfg.FS, p.cfg.DataDir, p.cfg.LogDir)
@@ -302,7 +244,7 @@ func (p *Pilot) ownReport() Report {
 		}
 		r.DiskBytes += largest
 	}
-	if r.Damage == "" && p.store().AlarmActive(pb.AlarmType_CORRUPT, p.cfg.ID) {
+	if r.Damage == "" && p.store().AlarmActive(pb.AlarmType_CORRUPT, p.id) {
 		r.Damage = errDiverged.Error()
 	}
 	return r
@@ -311,7 +253,7 @@ func (p *Pilot) ownReport() Report {
 // reports returns the reports of the members that respond.
 func (p *Pilot) reports(ctx context.Context) map[group.MemberID]Report {
 	reports := make(map[group.MemberID]Report)
-	for id, data := range p.member.Reports(ctx, reportKind) {
+	for id, data := range p.member.Responses(ctx, reportKind) {
 		var report Report
 		if json.Unmarshal(data, &report) == nil {
 			reports[id] = report

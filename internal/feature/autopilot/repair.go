@@ -30,11 +30,11 @@ const quorumTimeout = 2 * time.Second
 // request that is being decided.
 func (p *Pilot) assess(ctx context.Context, table store.MemberTable) Cluster {
 	c := Cluster{
-		ID: p.cfg.Cluster, Table: table, State: p.store().Autopilot(),
+		ID: p.clusterID, Table: table, State: p.store().Autopilot(),
 		DatabaseBytes: p.store().PhysicalBytes(), Now: time.Now(),
 		Interval: cmp.Or(p.cfg.ReplaceInterval, DefaultReplaceInterval),
 	}
-	within, cancel := context.WithTimeout(ctx, quorumTimeout+p.cfg.ElectionTimeout)
+	within, cancel := context.WithTimeout(ctx, quorumTimeout+p.cfg.ElectionTimeout())
 	defer cancel()
 	progress, err := p.member.QuorumProgress(within)
 	if err != nil {
@@ -51,7 +51,7 @@ func (p *Pilot) assess(ctx context.Context, table store.MemberTable) Cluster {
 		}
 	}
 	if p.member.UsesWitness() {
-		c.EngagedBy = p.cfg.ID
+		c.EngagedBy = p.id
 	}
 	c.Now = time.Now()
 	return c
@@ -73,7 +73,7 @@ func (p *repairPoller) step(ctx context.Context) {
 	for _, m := range table.Rows {
 		at := At(table, m)
 		reachable := slices.ContainsFunc(at, func(m store.Member) bool {
-			return m.ID == p.cfg.ID || p.member.Connected(m.ID)
+			return m.ID == p.id || p.member.Local.Connected(m.ID)
 		})
 		if at[0].ID == m.ID && !reachable && len(m.PeerURLs) > 0 {
 			name := cmp.Or(m.Name, m.ID.String())
@@ -92,20 +92,23 @@ func (p *repairPoller) step(ctx context.Context) {
 func (p *repairPoller) poll(ctx context.Context, table store.MemberTable, at []store.Member) error {
 	url := at[0].PeerURLs[p.round%len(at[0].PeerURLs)]
 	poll := bootstrap.Poll{
-		Cluster: p.cfg.Cluster, Lineage: table.Lineage, ConfigIndex: table.ConfigIndex,
-		Started: slices.ContainsFunc(at, membership.Started), History: p.cfg.Histories.Own(),
+		Cluster: p.clusterID, Lineage: table.Lineage, ConfigIndex: table.ConfigIndex,
+		Started: slices.ContainsFunc(at, membership.Started),
+		History: p.member.Handshaker.Histories.Own(),
 	}
 	for _, m := range at {
 		poll.Members = append(poll.Members, m.ID)
 	}
 	var request bootstrap.RepairRequest
+	client := bootstrap.PeerClient{TLS: p.cfg.PeerTLS, Dialer: p.cfg.PeerDialer}
 	// A machine that is switched off must not delay the next poll of the other addresses for long.
-	prompt, cancel := context.WithTimeout(ctx, max(p.cfg.ElectionTimeout, time.Second))
+	prompt, cancel := context.WithTimeout(ctx, max(p.cfg.ElectionTimeout(), time.Second))
 	defer cancel()
-	if p.cfg.Client.Post(prompt, url, bootstrap.PollPath, poll, &request) != nil {
+	if client.Post(prompt, url, bootstrap.PollPath, poll, &request) != nil {
 		return nil // the member is down
 	}
-	if p.cfg.Histories.Compare(at[0].ID, request.History); request.Unproven != "" {
+	p.member.Handshaker.Histories.Compare(at[0].ID, request.History)
+	if request.Unproven != "" {
 		return errors.New(command.Shorten(request.Unproven))
 	}
 	if request.Instance == "" {
@@ -123,7 +126,7 @@ func (p *repairPoller) poll(ctx context.Context, table store.MemberTable, at []s
 	}
 	poll.Instance, poll.Grant = request.Instance, grant
 	// The next poll repeats a lost grant.
-	_ = p.cfg.Client.Post(ctx, url, bootstrap.PollPath, poll, &request)
+	_ = client.Post(ctx, url, bootstrap.PollPath, poll, &request)
 	return err
 }
 
@@ -140,7 +143,7 @@ func (p *repairPoller) decide(
 	newID := membership.ID(at[0].PeerURLs, strconv.FormatInt(cluster.Now.UnixNano(), 10))
 	id, change, err := cluster.Plan(at, request, newID)
 	if err == nil && change != nil {
-		table, err = p.member.Change(ctx, *change)
+		table, err = p.member.Cluster.Manager.Change(ctx, *change)
 	}
 	if err != nil {
 		return nil, err
@@ -159,15 +162,15 @@ func (p *repairPoller) decide(
 // that was restored from before an earlier replacement: the cluster has another ID at this address.
 // The peers may all have new IDs too, so no handshake would report that.
 func (p *Pilot) HandlePoll(poll bootstrap.Poll) bootstrap.RepairRequest {
-	table, own := p.store().MemberTable(), p.cfg.Histories.Own()
+	table, own := p.store().MemberTable(), p.member.Handshaker.Histories.Own()
 	if own != nil && poll.History != nil && own.Conflicts(*poll.History) {
 		return bootstrap.RepairRequest{History: own}
 	}
-	if p.cfg.Enabled && !p.isReady() && poll.Started && poll.Cluster == p.cfg.Cluster &&
+	if p.cfg.Autopilot && !p.isReady() && poll.Started && poll.Cluster == p.clusterID &&
 		poll.Lineage == table.Lineage && table.ConfigIndex != 0 &&
-		poll.ConfigIndex > table.ConfigIndex && !slices.Contains(poll.Members, p.cfg.ID) {
-		p.member.Fail(fmt.Errorf("%w: %s is an old copy from member %s, which has since been "+
-			"replaced", member.ErrOutdated, p.cfg.DataDir, p.cfg.ID))
+		poll.ConfigIndex > table.ConfigIndex && !slices.Contains(poll.Members, p.id) {
+		p.member.Local.Fail(fmt.Errorf("%w: %s is an old copy from member %s, which has since "+
+			"been replaced", member.ErrOutdated, p.cfg.DataDir, p.id))
 	}
 	return bootstrap.RepairRequest{}
 }

@@ -42,12 +42,12 @@ func (m *spaceManager) step(ctx context.Context) {
 	if !m.isReady() {
 		return
 	}
-	if m.member.Leadership().Role != replica.Leader {
+	if m.member.Local.Leadership().Role != replica.Leader {
 		m.hadSpace = false
 		m.setOutgrown(nil)
 		return
 	}
-	if m.cfg.Scope != nil && len(m.store().Alarms(pb.AlarmType_NONE)) == 0 {
+	if m.scope != nil && len(m.store().Alarms(pb.AlarmType_NONE)) == 0 {
 		m.hadSpace = false // a review would have no effect
 	} else if time.Since(m.reviewed) >= quotaInterval {
 		m.reviewed = time.Now()
@@ -80,7 +80,7 @@ func (p *Pilot) usage(costBytes int64) Usage {
 // AutomaticQuota returns the quota that the leader has set, or 0 if there is none or this member
 // runs without autopilot.
 func (p *Pilot) AutomaticQuota() int64 {
-	if !p.enabled() || p.cfg.FixedQuota {
+	if !p.enabled() || p.hasFixedQuota() {
 		return 0
 	}
 	return p.store().Autopilot().QuotaBytes
@@ -129,13 +129,13 @@ func (p *Pilot) MakeRoom(ctx context.Context, req proto.Message) error {
 	}
 	p.compacting.Lock()
 	defer p.compacting.Unlock()
-	for p.member.OverQuota(req) {
+	for p.member.Space.OverQuota(req) {
 		shrank, err := p.compactNearQuota(ctx, command.Cost(req), math.MaxInt64)
 		switch {
 		case err != nil: // the outcome of the compaction may be unknown, but not that of the write
 			return fmt.Errorf("%w: failed to compact the history: %s", replica.ErrNotSent,
 				err.Error())
-		case !shrank && p.member.OverQuota(req):
+		case !shrank && p.member.Space.OverQuota(req):
 			return store.ErrNoSpace
 		}
 	}

@@ -26,14 +26,15 @@ func (*deletedStore) SizeBytes() int64                       { return 900 }
 func TestLargeDeletionIsCompactedOnlyAfterWatchersHaveReadIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &deletedStore{revision: 7}
-		m := spaceManager{Pilot: New(Config{Enabled: true}, Member{
+		m := spaceManager{Pilot: &Pilot{member: Member{
 			Store: s, Quota: func() int64 { return 1000 },
 			ShortOfDisk: func() bool { return false },
 			Propose: func(_ context.Context, req *pb.InternalRaftRequest) error {
 				s.compacted = req.Compaction.Revision
 				return nil
 			},
-		})}
+		}}}
+		m.cfg.Autopilot = true
 		deletedAt := time.Now()
 		for m.compact(t.Context()); s.compacted != s.revision; m.compact(t.Context()) {
 			if time.Since(deletedAt) > 2*space.WatchGrace {

@@ -35,14 +35,14 @@ func (p *Pilot) View() *monitor.AutopilotView {
 func (p *Pilot) Observe(leader group.MemberID) (all []health.Observation) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if leader == 0 || leader == p.cfg.ID {
+	if leader == 0 || leader == p.id {
 		for _, name := range slices.Sorted(maps.Keys(p.blocked)) {
 			all = append(all, health.Observation{
 				Code: health.RepairBlocked, Detail: fmt.Sprintf("%s (%s)", name, p.blocked[name]),
 			})
 		}
 	}
-	if leader == p.cfg.ID {
+	if leader == p.id {
 		for _, limit := range p.outgrown {
 			all = append(all, health.Observation{Code: health.Outgrown, Detail: limit})
 		}

@@ -40,7 +40,7 @@ func assemble(cfg Config) *Machine {
 	m.router = &router{env: m.env, catalog: m.catalog, gate: m.gate, forwarder: m.forwarder}
 	m.catalog.published = m.router.routed.closeMisrouted
 
-	members := &hosted{env: m.env, catalog: m.catalog, runners: m.runners, gate: m.gate}
+	members := &hosted{env: m.env, catalog: m.catalog, runners: m.runners}
 	m.reports = map[string]func([]byte) (any, error){
 		statusReport:      reporter(members.serveStatus),
 		joinReport:        reporter(members.serveJoin),

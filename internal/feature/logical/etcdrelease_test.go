@@ -18,9 +18,7 @@ func TestLogicalClusterDropsAnImportedRelease(t *testing.T) {
 	pinned, _ := s.Store.ClusterVersion()
 	tenant := newResources(&root, new(roster)).memberConfig(&Entry{Name: "tenant"}, "tenant")
 	for _, cfg := range []member.Config{root, tenant} {
-		m := migration.New(migration.Config{
-			Compatibility: cfg.Compatibility, HoldUpgrade: cfg.HoldUpgrade, Store: s.Store,
-		}, s.Local)
+		m := migration.New(&member.Assembly{Server: s.Server, Config: cfg, Store: s.Store})
 		want := !cfg.SharesMachine
 		if m.Keeps(pinned) != want || m.Unguarded().Basic != want {
 			t.Errorf("%s: keeps the version: %t, %+v", cfg.DataDir, m.Keeps(pinned), m.Unguarded())

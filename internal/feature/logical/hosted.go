@@ -14,7 +14,6 @@ type hosted struct {
 	env
 	catalog *catalog
 	runners *runnerSet
-	gate    *gate
 }
 
 // Positions implements Machine.Positions. A leader stays in its role for a while after it has lost

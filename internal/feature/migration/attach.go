@@ -6,7 +6,6 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/migration/etcdpeer"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/space"
-	"github.com/kvorum/kvorum/internal/member/upgrade"
 )
 
 // PrepareDataDir selects the layout of cfg.DataDir, and converts etcd's data if there is any. It
@@ -56,7 +55,7 @@ func targetOf(c member.Config, memory Memory) Target {
 // Attach is the member.Feature that completes a migration, and keeps the rules of the etcd release
 // that the cluster came from. With member.Config.FollowsEtcd, it also provides the engine.
 func Attach(a *member.Assembly) error {
-	m := New(configOf(a), a.Local)
+	m := New(a)
 	a.Auth.Unguarded, a.UnguardedWrite = m.Unguarded, m.IsUnguardedWrite
 	a.Upgrade.Migration, a.Snapshots.FormerEtcd, a.Monitor.Migration = m, m, m
 	a.Tasks = append(a.Tasks, m.Start)
@@ -67,19 +66,6 @@ func Attach(a *member.Assembly) error {
 		a.OpenEngine = func() error { return follow(a, m) }
 	}
 	return nil
-}
-
-func configOf(a *member.Assembly) Config {
-	c := a.Config
-	return Config{
-		FS: c.FS, DataDir: c.DataDir, Compatibility: c.Compatibility, HoldUpgrade: c.HoldUpgrade,
-		InitialCorruptCheck: c.InitialCorruptCheck, ElectionTimeout: c.ElectionTimeout(),
-		Logger: c.Logger, PollInterval: upgrade.Interval, Hashed: a.Local.Observer.Hashed,
-		Dir: a.Dir, From: a.Identity.Etcd, Store: a.Store, Lessor: a.Leases.Lessor,
-		CompareKeys:   a.Maintenance.Checker.Requested,
-		MemberPromote: a.Cluster.MemberPromote, PromoteLocally: a.Cluster.Manager.Promote,
-		OpenReplica: a.OpenReplica, PairLog: a.PairLog,
-	}
 }
 
 // follow starts the member in etcd's protocol.

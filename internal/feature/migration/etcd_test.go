@@ -28,14 +28,15 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// fakeMember implements the part of Member that the tests reach.
+// fakeMember implements localMember.
 type fakeMember struct {
-	Member
 	rows   []store.Member
 	leader group.MemberID
 }
 
-func (m *fakeMember) Members() []store.Member { return m.rows }
+func (m *fakeMember) LookUp(id group.MemberID) (store.Member, bool) {
+	return store.MemberTable{Rows: m.rows}.Lookup(id)
+}
 
 func (m *fakeMember) Leadership() core.Status { return core.Status{Leader: m.leader} }
 
@@ -177,7 +178,7 @@ func TestEtcdGetsALimitedNumberOfRevocations(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer st.Close()
-	m, f := New(Config{Store: st}, new(fakeMember)), new(revokingFollower)
+	m, f := &Migrator{store: st}, new(revokingFollower)
 	m.etcd = &etcdFollower{Engine: NewEngine(EngineConfig{Follower: f})}
 	req, n := new(pb.InternalRaftRequest), 2*maxEtcdRevocations+1
 	command.SetExtension(req, command.Extension{Term: 3, Expired: make([]lease.ID, n)})

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/feature/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/engine"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/wire"
 	"github.com/kvorum/kvorum/replica"
@@ -308,7 +309,7 @@ func TestProposeAsLeader(t *testing.T) {
 	all[0].do(put("k", 1))
 	old := all[0].Leadership().Term
 	mustDo(t, all[0].TransferLeadership(t.Context(), 0))
-	p, err := all[0].ProposeAsLeader(old, put("k", 1))
+	p, err := all[0].Submit(put("k", 1), old)
 	mustDo(t, err)
 	<-p.Done()
 	if _, err := p.Result(); !errors.Is(err, store.ErrLeaderChanged) {
@@ -319,9 +320,9 @@ func TestProposeAsLeader(t *testing.T) {
 func TestRequestLimits(t *testing.T) {
 	m := newCluster(t)[0]
 	m.start() // without a quorum
-	var first *Proposal
+	var first engine.Proposal
 	for i := range maxProposals + 1 {
-		p, err := m.Propose(put("k", 1))
+		p, err := m.Submit(put("k", 1), 0)
 		if errors.Is(err, replica.ErrOverloaded) != (i == maxProposals) {
 			t.Fatalf("proposal %d: %v", i, err)
 		}
@@ -341,7 +342,7 @@ func TestRequestLimits(t *testing.T) {
 	m.start()
 	_, err := m.submit(1, raftpb.EntryNormal, make([]byte, maxProposalBytes), 0)
 	mustDo(t, err)
-	if _, err := m.Propose(put("k", 1)); !errors.Is(err, replica.ErrOverloaded) {
+	if _, err := m.Submit(put("k", 1), 0); !errors.Is(err, replica.ErrOverloaded) {
 		t.Errorf("a proposal above the size limit: %v", err)
 	}
 }
@@ -358,8 +359,8 @@ func TestCutoverUnderLoad(t *testing.T) {
 		go func() {
 			n, err := int64(1), error(nil)
 			for err == nil {
-				var p *Proposal
-				if p, err = m.Propose(put("k", 1)); err != nil {
+				var p engine.Proposal
+				if p, err = m.Submit(put("k", 1), 0); err != nil {
 					break
 				}
 				<-p.Done()

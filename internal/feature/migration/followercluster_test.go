@@ -23,6 +23,7 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/migration/etcdpeer"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/engine"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/replica/group"
@@ -219,7 +220,7 @@ func startAll(all ...*testMember) {
 	}
 }
 
-func await(t *testing.T, p *Proposal) *store.Result {
+func await(t *testing.T, p engine.Proposal) *store.Result {
 	t.Helper()
 	<-p.Done()
 	result, err := p.Result()
@@ -229,7 +230,7 @@ func await(t *testing.T, p *Proposal) *store.Result {
 
 func (m *testMember) do(req *pb.InternalRaftRequest) *store.Result {
 	m.t.Helper()
-	p, err := m.Propose(req)
+	p, err := m.Submit(req, 0)
 	mustDo(m.t, err)
 	return await(m.t, p)
 }
@@ -243,9 +244,9 @@ func put(key string, valueBytes int) *pb.InternalRaftRequest {
 // putMany writes n keys concurrently.
 func (m *testMember) putMany(n int) {
 	m.t.Helper()
-	var all []*Proposal
+	var all []engine.Proposal
 	for i := range n {
-		p, err := m.Propose(put(fmt.Sprint("k", i%100), 10))
+		p, err := m.Submit(put(fmt.Sprint("k", i%100), 10), 0)
 		mustDo(m.t, err)
 		all = append(all, p)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// Proposal is a request that was submitted with Follower.Propose. It is safe for concurrent use.
+// Proposal is a request that was submitted with Follower.Submit. It is safe for concurrent use.
 type Proposal struct {
 	id   uint64
 	kind raftpb.EntryType
@@ -38,7 +38,7 @@ type Proposal struct {
 // Done returns a channel that is closed when the result is available.
 func (p *Proposal) Done() <-chan struct{} { return p.done }
 
-// Result returns a *store.Result, or an error as described for Follower.Propose. Call it after Done
+// Result returns a *store.Result, or an error as described for Follower.Submit. Call it after Done
 // is closed.
 func (p *Proposal) Result() (any, error) { return p.result, p.err }
 

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/engine"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
@@ -84,20 +85,15 @@ func (q *requestQueue) moveTo(c *followerCore, stopped error) {
 	}
 }
 
-// Propose submits a request in etcd's format, without blocking. The request must not have any of
-// Kvorum's extensions, and must not be a read. Propose neither modifies nor retains it.
+// Submit proposes a request in etcd's format, without blocking. The request must not have any of
+// Kvorum's extensions, and must not be a read. Submit neither modifies nor retains it.
 //
 // The result is a *store.Result, whose Err is set if etcd rejects the request. An error wraps
 // replica.ErrUnknown if the request may have been applied.
-func (m *Follower) Propose(req *pb.InternalRaftRequest) (*Proposal, error) {
-	return m.ProposeAsLeader(0, req)
-}
-
-// ProposeAsLeader is like Propose, but the request is applied only if this member appends it as the
-// leader of the given term (invariant R19). Otherwise it fails with store.ErrLeaderChanged.
-func (m *Follower) ProposeAsLeader(
-	term group.Term, req *pb.InternalRaftRequest,
-) (*Proposal, error) {
+//
+// Unless term is 0, the request is applied only if this member appends it as the leader of that
+// term (invariant R19). Otherwise it fails with store.ErrLeaderChanged.
+func (m *Follower) Submit(req *pb.InternalRaftRequest, term group.Term) (engine.Proposal, error) {
 	if len(req.ProtoReflect().GetUnknown()) > 0 {
 		return nil, fmt.Errorf("%w: etcd does not support this request", store.ErrInvalidRequest)
 	}
@@ -137,7 +133,7 @@ func (m *Follower) ProposeChange(ctx context.Context, change *raftpb.ConfChange)
 
 func (m *Follower) submit(
 	id uint64, kind raftpb.EntryType, data []byte, leaderTerm group.Term,
-) (*Proposal, error) {
+) (engine.Proposal, error) {
 	q, size := &m.requests, int64(len(data))
 	p := &Proposal{
 		id: id, kind: kind, data: data, leaderTerm: leaderTerm, done: make(chan struct{}),

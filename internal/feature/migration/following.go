@@ -16,7 +16,6 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
-	"github.com/kvorum/kvorum/replica/group"
 )
 
 // etcdFollower is the state of a member that started as a member of an etcd cluster.
@@ -27,19 +26,6 @@ type etcdFollower struct {
 	core *Follower
 	// replica is valid once switched is closed.
 	replica *replica.Member
-}
-
-// followerAdapter adapts a Follower to FollowerEngine.
-type followerAdapter struct{ *Follower }
-
-func (f followerAdapter) Submit(
-	req *pb.InternalRaftRequest, term group.Term,
-) (engine.Proposal, error) {
-	p, err := f.ProposeAsLeader(term, req)
-	if err != nil {
-		return nil, err
-	}
-	return p, nil
 }
 
 // Follow starts the member in etcd's protocol, and returns the engine that the server must use. It
@@ -63,25 +49,18 @@ func (m *Migrator) Follow(cfg FollowerConfig, listeners []net.Listener) (*Engine
 		return nil, errors.Join(err, release())
 	}
 	m.etcd = &etcdFollower{
-		core: f, peers: etcdPeers{member: m.member, client: cfg.Client, transport: f.Transport()},
+		core: f, peers: etcdPeers{member: m.local, client: cfg.Client, transport: f.Transport()},
 	}
 	m.etcd.Engine = NewEngine(EngineConfig{
-		Follower: followerAdapter{f}, Etcd: m.etcd.peers, Operations: m, Release: release,
+		Follower: f, Etcd: m.etcd.peers, Operations: m, Release: release,
 		CutOver: func() (*NativeEngine, error) {
 			cfg.Client.Close()
-			r, t, err := m.cfg.OpenReplica(listeners)
+			r, t, err := m.member.OpenReplica(listeners)
 			m.etcd.replica = r
 			return &NativeEngine{Engine: engine.Replica{Member: r}, Peers: t, PeerStatuses: t}, err
 		},
 	})
 	return m.etcd.Engine, nil
-}
-
-// electAfterCutover starts the first election in Kvorum's protocol without waiting for an election
-// timeout, and returns when it has succeeded or timed out.
-func (m *Migrator) electAfterCutover(ctx context.Context) {
-	m.etcd.core.Elect(ctx, m.etcd.replica)
-	m.etcd.elected.Store(true)
 }
 
 // following reports whether the member still uses etcd's protocol, or is about to open its replica.
@@ -93,10 +72,10 @@ func (m *Migrator) AwaitSafeToPublish(ctx context.Context) bool {
 	if !m.following() {
 		return true
 	}
-	if _, decided := m.cfg.Store.ClusterVersion(); !decided && !wait.On(ctx, m.etcd.Ready()) {
+	if _, decided := m.store.ClusterVersion(); !decided && !wait.On(ctx, m.etcd.Ready()) {
 		return false
 	}
-	return !etcdapply.PredatesFollowing(m.member.ClusterVersion()) || m.etcd.AwaitCutover(ctx)
+	return !etcdapply.PredatesFollowing(m.local.ClusterVersion()) || m.etcd.AwaitCutover(ctx)
 }
 
 // Defragment passes a defragmentation on to the database that a rollback would use.
@@ -126,7 +105,7 @@ func (m *Migrator) HashKV(ctx context.Context, rev int64) (*pb.HashKVResponse, e
 
 func (m *Migrator) hashAsEtcd(ctx context.Context, rev int64) (_ *pb.HashKVResponse, err error) {
 	began := time.Now()
-	view, err := m.cfg.Store.Export()
+	view, err := m.store.Export()
 	if err != nil {
 		return nil, err
 	}
@@ -150,9 +129,9 @@ func (m *Migrator) hashAsEtcd(ctx context.Context, rev int64) (_ *pb.HashKVRespo
 	if err != nil {
 		return nil, err
 	}
-	m.cfg.Hashed(time.Since(began))
+	m.local.Observer.Hashed(time.Since(began))
 	return &pb.HashKVResponse{
-		Header: m.member.FillHeader(&pb.ResponseHeader{Revision: newest}),
+		Header: m.local.FillHeader(&pb.ResponseHeader{Revision: newest}),
 		Hash:   hash, CompactRevision: state.Compacted, HashRevision: rev,
 	}, nil
 }

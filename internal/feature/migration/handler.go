@@ -34,14 +34,14 @@ func (m *Migrator) PeerHandler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		following := m.following()
 		marker := etcdpeer.Marker{
-			Cluster: m.member.ClusterID(), Member: uint64(m.member.ID()), CutOver: true,
+			Cluster: m.local.ClusterID(), Member: uint64(m.local.ID()), CutOver: true,
 		}
 		if following {
 			marker = m.etcd.core.Marker()
 		}
 		switch path := r.URL.Path; {
 		case following && path == "/version":
-			etcdpeer.WriteVersion(w, m.member.ClusterVersion(), marker)
+			etcdpeer.WriteVersion(w, m.local.ClusterVersion(), marker)
 		case path == "/version":
 			etcdpeer.SetMarker(w.Header(), marker)
 			next.ServeHTTP(w, r)
@@ -60,11 +60,11 @@ func (m *Migrator) PeerHandler(next http.Handler) http.Handler {
 }
 
 func (m *Migrator) serveDowngradeEnabled(w http.ResponseWriter, r *http.Request) {
-	if m.member.Barrier(r.Context()) != nil {
+	if m.local.Barrier(r.Context()) != nil {
 		etcdpeer.Unavailable(w, r)
 		return
 	}
-	etcdpeer.WriteDowngradeEnabled(w, m.cfg.Store.Downgrade().Enabled)
+	etcdpeer.WriteDowngradeEnabled(w, m.store.Downgrade().Enabled)
 }
 
 // serveAsEtcdLeader serves a request that members forward to the leader, if this member is the
@@ -80,10 +80,10 @@ func (m *Migrator) serveAsEtcdLeader(w http.ResponseWriter, r *http.Request) boo
 		serve = m.servePromotion
 	}
 	if serve == nil || r.Method != http.MethodPost || netutil.FromBrowser(r) ||
-		m.member.Leadership().Role != replica.Leader {
+		m.local.Leadership().Role != replica.Leader {
 		return false
 	}
-	ctx, cancel := m.member.WithRequestTimeout(r.Context())
+	ctx, cancel := m.local.WithRequestTimeout(r.Context())
 	defer cancel()
 	r.Body = http.MaxBytesReader(w, r.Body, maxLeaseRequestBytes)
 	switch body, err := serve(ctx, r); {
@@ -116,7 +116,7 @@ func (m *Migrator) serveRenewal(ctx context.Context, r *http.Request) ([]byte, e
 	if err := readMessage(r, req); err != nil {
 		return nil, err
 	}
-	resp, err := m.cfg.Lessor.KeepAlive(ctx, req)
+	resp, err := m.member.Leases.Lessor.KeepAlive(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -136,14 +136,14 @@ func (m *Migrator) serveTimeToLive(ctx context.Context, r *http.Request) ([]byte
 	if err := proto.Unmarshal(wrapped.Value, req); err != nil {
 		return nil, err
 	}
-	resp, err := m.cfg.Lessor.TimeToLive(ctx, req)
+	resp, err := m.member.Leases.Lessor.TimeToLive(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	if resp.TTL < 0 {
 		return nil, store.ErrLeaseNotFound
 	}
-	resp.Header = m.member.FillHeader(nil) // etcd requires a header
+	resp.Header = m.local.FillHeader(nil) // etcd requires a header
 	if wrapped.Value, err = proto.Marshal(resp); err != nil {
 		return nil, err
 	}
@@ -157,7 +157,7 @@ func (m *Migrator) servePromotion(ctx context.Context, r *http.Request) ([]byte,
 	}
 	token := r.Header.Get("Authorization")
 	ctx = auth.WithCaller(ctx, auth.Caller{Token: token, HasToken: token != ""})
-	resp, err := m.cfg.MemberPromote(ctx, &pb.MemberPromoteRequest{ID: id})
+	resp, err := m.member.Cluster.MemberPromote(ctx, &pb.MemberPromoteRequest{ID: id})
 	if err != nil {
 		return nil, err
 	}

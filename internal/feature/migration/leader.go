@@ -33,11 +33,11 @@ const (
 // etcd 3.5 can hold lease checkpoints that the store does not record. A renewal would not clear
 // them, and the next etcd leader would let the lease expire early.
 func (m *Migrator) ClearCheckpoints(ctx context.Context, term group.Term) error {
-	if v, _ := m.cfg.Store.ClusterVersion(); !m.following() ||
+	if v, _ := m.store.ClusterVersion(); !m.following() ||
 		!etcdapply.PredatesCheckpoints(v.String()) {
 		return nil
 	}
-	return m.orderAllAsEtcd(ctx, term, etcdCheckpointResets(m.cfg.Store.Leases()))
+	return m.orderAllAsEtcd(ctx, term, etcdCheckpointResets(m.store.Leases()))
 }
 
 // etcdCheckpointResets returns the requests that restore the full TTL of every lease for which etcd
@@ -111,7 +111,7 @@ func (m *Migrator) proposeAsEtcdLeader(
 ) (err error) {
 	var pending []engine.Proposal
 	for _, req := range requests {
-		if table := m.cfg.Store.Auth(); table.Enabled() {
+		if table := m.store.Auth(); table.Enabled() {
 			req.Header = &pb.RequestHeader{Username: auth.Root, AuthRevision: table.Revision()}
 		}
 		var p engine.Proposal

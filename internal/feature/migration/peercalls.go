@@ -19,6 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/lessor"
 	"github.com/kvorum/kvorum/internal/raft/engine"
 	"github.com/kvorum/kvorum/replica"
+	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/transport"
 )
@@ -27,9 +28,16 @@ import (
 // accepts one lease per HTTP request.
 const maxEtcdRenewals = 16
 
+// localMember is the part of local.Member that etcdPeers uses.
+type localMember interface {
+	LookUp(group.MemberID) (store.Member, bool)
+	Leadership() core.Status
+	Read(context.Context) (group.Index, error)
+}
+
 // etcdPeers makes the calls to other members that bypass Raft, in etcd's peer protocol.
 type etcdPeers struct {
-	member    Member
+	member    localMember
 	client    *etcdpeer.Client
 	transport *etcdpeer.Transport
 }
@@ -47,7 +55,8 @@ func (p etcdPeers) Conn(id group.MemberID) (grpc.ClientConnInterface, error) {
 // call calls f with each peer URL of a member, until f succeeds or returns one of the final errors.
 func (p etcdPeers) call(id group.MemberID, f func(url string) error, final ...error) error {
 	err := fmt.Errorf("the peer URLs of member %s are not known yet", id)
-	for _, url := range peerURLsOf(p.member, id) {
+	row, _ := p.member.LookUp(id)
+	for _, url := range row.PeerURLs {
 		if err = f(url); err == nil {
 			break
 		}
@@ -60,29 +69,19 @@ func (p etcdPeers) call(id group.MemberID, f func(url string) error, final ...er
 	return err
 }
 
-// peerURLsOf returns the peer URLs of a member, or nil if it is not in the member table.
-func peerURLsOf(self Member, id group.MemberID) []string {
-	for _, row := range self.Members() {
-		if row.ID == id {
-			return row.PeerURLs
-		}
-	}
-	return nil
-}
-
 // Promote promotes a learner before the cutover. Only the leader can check that the learner has
 // caught up, so any other member forwards the request. As in etcd, the leader then authenticates
 // the caller again, which requires a token.
 func (m *Migrator) Promote(ctx context.Context, id group.MemberID) error {
 	p := m.etcd.peers
-	ctx, cancel := m.member.WithRequestTimeout(ctx)
+	ctx, cancel := m.local.WithRequestTimeout(ctx)
 	defer cancel()
-	if err := m.member.Barrier(ctx); err != nil { // waits for a leader
+	if err := m.local.Barrier(ctx); err != nil { // waits for a leader
 		return err
 	}
-	leader := m.member.Leadership().Leader
-	if leader == 0 || leader == m.member.ID() || !m.following() {
-		_, err := m.cfg.PromoteLocally(ctx, id)
+	leader := m.local.Leadership().Leader
+	if leader == 0 || leader == m.local.ID() || !m.following() {
+		_, err := m.member.Cluster.Manager.Promote(ctx, id)
 		return err
 	}
 	err := p.call(leader, func(url string) error {
@@ -100,7 +99,7 @@ func (m *Migrator) Promote(ctx context.Context, id group.MemberID) error {
 		return fmt.Errorf("failed to forward the promotion to etcd's leader %s: %w: check the "+
 			"member list, and send the request to the leader's client URL", leader, err)
 	}
-	if err := m.member.Barrier(ctx); err != nil {
+	if err := m.local.Barrier(ctx); err != nil {
 		return fmt.Errorf("%w: %w", replica.ErrUnknown, err)
 	}
 	return nil

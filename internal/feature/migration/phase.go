@@ -18,7 +18,7 @@ func (m *Migrator) Status() (status memberspb.Migration, ok bool) {
 	status.Phase = m.Phase()
 	if status.Phase == memberspb.PhaseFollowing {
 		status.Held, status.Blockers = m.cfg.HoldUpgrade, m.etcd.core.Blockers()
-		for _, row := range m.member.Members() {
+		for _, row := range m.local.Members() {
 			status.Members = append(status.Members, m.MemberStatus(row.ID, row.Name))
 		}
 	}
@@ -32,7 +32,7 @@ func (m *Migrator) Phase() string {
 		return ""
 	case m.following() && !m.etcd.core.Marker().CutOver:
 		return memberspb.PhaseFollowing
-	case m.following() || m.cfg.Store.AwaitsHashReset():
+	case m.following() || m.store.AwaitsHashReset():
 		return memberspb.PhaseCuttingOver
 	}
 	return memberspb.PhaseComplete
@@ -43,7 +43,7 @@ func (m *Migrator) MemberStatus(id group.MemberID, name string) memberspb.Migrat
 	peer := memberspb.MigrationMember{
 		ID: id.String(), Name: name, Runs: memberspb.RunsUnknown,
 	}
-	if id == m.member.ID() {
+	if id == m.local.ID() {
 		peer.Runs = memberspb.RunsKvorum
 	}
 	for _, p := range m.etcd.core.Peers() {
@@ -69,7 +69,7 @@ func (m *Migrator) logUntilCutover(ctx context.Context) bool {
 		log.Info("the members' keys are compared after the cutover; to compare them now, run " +
 			`"kvorum migrate status"`)
 	}
-	tick := time.Tick(m.cfg.ElectionTimeout)
+	tick := time.Tick(m.cfg.ElectionTimeout())
 	var logged map[string][]string
 	var warnedAt time.Time
 	for {

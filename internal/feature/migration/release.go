@@ -30,8 +30,8 @@ func (m *Migrator) Keeps(v store.Version) bool {
 // if an unreachable member has kept its version from rising.
 func (m *Migrator) keptVersion() (_ store.Version, kept bool) {
 	// Read this first, because the pin precedes the reset.
-	migrating := m.following() || m.cfg.Store.AwaitsHashReset()
-	cluster, _ := m.cfg.Store.ClusterVersion()
+	migrating := m.following() || m.store.AwaitsHashReset()
+	cluster, _ := m.store.ClusterVersion()
 	return cluster, cluster.IsOlderEtcd() && (migrating || cluster.IsPinned())
 }
 
@@ -49,7 +49,7 @@ func (m *Migrator) etcdRelease() store.Version {
 	case m.etcd != nil:
 		known = cmp.Or(known, m.etcd.core.EtcdVersion())
 	default:
-		known = cmp.Or(known, m.cfg.From.Version)
+		known = cmp.Or(known, m.member.Identity.Etcd.Version)
 	}
 	v, err := store.ParseVersion(known)
 	if err != nil || v.MajorMinor() != cluster.MajorMinor() {
@@ -65,11 +65,11 @@ func (m *Migrator) etcdRelease() store.Version {
 // before a migration is complete, or the zero Version. An unknown release counts as one without
 // unguarded requests.
 func (m *Migrator) VersionToPin() store.Version {
-	v, decided := m.cfg.Store.ClusterVersion()
-	if !decided && !m.following() && !m.cfg.Store.AwaitsHashReset() {
+	v, decided := m.store.ClusterVersion()
+	if !decided && !m.following() && !m.store.AwaitsHashReset() {
 		return m.chosenVersion()
 	}
-	if !m.cfg.Store.AwaitsHashReset() || !v.IsOlderEtcd() || v.IsPinned() {
+	if !m.store.AwaitsHashReset() || !v.IsOlderEtcd() || v.IsPinned() {
 		return store.Version{}
 	}
 	v.Patch = uint32(etcdapply.FirstGuardedPatch(int(v.Minor)))
@@ -110,8 +110,8 @@ func (m *Migrator) SnapshotRelease() string {
 // that the cluster comes from must be able to restore it. ok is false if the snapshot has this
 // release's own versions.
 func (m *Migrator) SnapshotVersions() (cluster, storage string, ok bool) {
-	v, decided := m.cfg.Store.ClusterVersion()
-	migrating := decided && (m.following() || v.IsOlderEtcd() && m.cfg.Store.AwaitsHashReset())
+	v, decided := m.store.ClusterVersion()
+	migrating := decided && (m.following() || v.IsOlderEtcd() && m.store.AwaitsHashReset())
 	switch minor := v.MajorMinor().String(); {
 	case !migrating && !v.IsPinned():
 		return "", "", false
@@ -145,7 +145,7 @@ func (m *Migrator) IsUnguardedWrite(req proto.Message) bool {
 	case !m.Unguarded().Disruptive:
 		return false
 	case r.LeaseRevoke != nil:
-		return len(m.cfg.Store.AttachedKeys(r.LeaseRevoke.ID)) == 0
+		return len(m.store.AttachedKeys(r.LeaseRevoke.ID)) == 0
 	}
 	return r.Compaction != nil || r.Alarm != nil || r.LeaseGrant != nil
 }
@@ -161,7 +161,7 @@ func (m *Migrator) LogEtcdRelease() {
 			"cluster-version", cluster.MajorMinor().String())
 	}
 	switch release := m.etcdRelease(); {
-	case !m.member.AuthEnabled() || m.cfg.StrictAuth || m.cfg.RaiseClusterVersion:
+	case !m.local.AuthEnabled() || m.cfg.StrictAuth || m.cfg.RaiseClusterVersion:
 	case m.Unguarded().Disruptive:
 		m.cfg.Logger.Warn("serving lease, member list, alarm and compaction requests without "+
 			"credentials, as the replaced etcd does; from the cutover, only lease renewals and "+
@@ -170,7 +170,7 @@ func (m *Migrator) LogEtcdRelease() {
 		m.cfg.Logger.Warn("serving lease renewals and the member list without credentials, as "+
 			"the imitated etcd does; set --strict-auth once all clients authenticate them",
 			"etcd-version", release.String())
-	case m.migrated && kept && m.cfg.EtcdVersion == "" && m.cfg.From.Version == "" &&
+	case m.migrated && kept && m.cfg.EtcdVersion == "" && m.member.Identity.Etcd.Version == "" &&
 		(m.etcd == nil || m.etcd.core.EtcdVersion() == ""):
 		m.cfg.Logger.Warn("etcd's patch release is unknown, so all requests require credentials; " +
 			"if clients depend on the rules of an etcd before 3.5.28 or 3.6.9, set --etcd-version")

@@ -89,11 +89,8 @@ func (g *Guard) wouldFit(s *survey, a *account, historyBytes int64) bool {
 	return fits(size, c.limit, quota) || g.compactsFor(*c, size, historyBytes, quota)
 }
 
-// Resources returns the resources, the largest first. g may be nil.
+// Resources returns the resources, the largest first.
 func (g *Guard) Resources() (all []monitor.Resource) {
-	if g == nil {
-		return nil
-	}
 	for _, e := range g.survey().entries {
 		all = append(all, e.Resource)
 	}
@@ -101,12 +98,8 @@ func (g *Guard) Resources() (all []monitor.Resource) {
 }
 
 // Observe reports the resource that fills a pool, once writes are rejected or soon will be. The
-// remedy is to delete objects, so a finding never names a resource that has not grown. g may be
-// nil.
+// remedy is to delete objects, so a finding never names a resource that has not grown.
 func (g *Guard) Observe() []health.Observation {
-	if g == nil {
-		return nil
-	}
 	s := g.survey()
 	for p := range pools {
 		if slices.ContainsFunc(s.entries, func(e surveyEntry) bool { return e.isRejectedIn(p) }) {

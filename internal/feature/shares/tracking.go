@@ -28,11 +28,8 @@ const (
 	pageKeys = 512
 )
 
-// Start is the Guard's supervisor.Component. It does nothing if g is nil.
+// Start is the Guard's supervisor.Component.
 func (g *Guard) Start(tasks *supervisor.Supervisor) {
-	if g == nil {
-		return
-	}
 	tasks.Go(func(ctx context.Context) {
 		// Until then, the database may be older than the ledger.
 		select {
