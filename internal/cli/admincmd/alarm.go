@@ -14,16 +14,11 @@ import (
 
 // NewAlarmCommand returns "kvorum alarm" and its subcommands.
 func NewAlarmCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "alarm",
-		Short: "List or clear alarms",
-		Long: `List or clear alarms. NOSPACE is raised when a member reaches its storage quota, and CORRUPT when
+	cmd := cmdutil.NewParentCommand("alarm", "List or clear alarms",
+		`List or clear alarms. NOSPACE is raised when a member reaches its storage quota, and CORRUPT when
 a member's data differs from that of the other members. The cluster rejects writes while an alarm
 is active. Alarms are cleared automatically only if the members run with --autopilot.`,
-		Example: "  kvorum alarm list\n  kvorum alarm disarm",
-		Args:    cmdutil.SuggestCommands,
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
+		"  kvorum alarm list\n  kvorum alarm disarm")
 	list := &cmdutil.Simple{
 		Do: func(
 			_ *cmdutil.Simple, ctx context.Context, conn *client.Client, _ []string,

@@ -3,7 +3,6 @@ package admincmd
 import (
 	"context"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -22,46 +21,22 @@ import (
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
-// authCall is a command that makes one request to the Auth service. The call function returns the
-// result both as text and as a value for -o json.
-type authCall struct {
-	connect clientflags.Flags
-	output  terminal.OutputFlag
-	call    func(
-		ctx context.Context, c *client.Client, cmd *cobra.Command, args []string,
-	) (text string, value any, err error)
-}
-
-// newAuthCall returns a command that takes the positional arguments named in args and runs call.
+// newAuthCall returns a command that takes the positional arguments named in args, and makes one
+// request to the Auth service. call returns the result both as text and as a value for -o json.
 func newAuthCall(
 	use, short, long, example string, args []string,
-	call func(context.Context, *client.Client, *cobra.Command, []string) (string, any, error),
-) *cobra.Command {
-	c := &authCall{call: call}
-	cmd := &cobra.Command{
-		Use: use, Short: short, Long: long, Example: example, Args: cmdutil.ExactArgs(args...),
-		RunE: c.run,
-	}
-	c.connect.Add(cmd)
-	c.output.Add(cmd)
-	return cmd
-}
-
-func (c *authCall) run(cmd *cobra.Command, args []string) error {
-	conn, ctx, done, err := c.connect.Open(cmd.Context())
-	if err != nil {
-		return err
-	}
-	defer done()
-	text, value, err := c.call(ctx, conn, cmd, args)
-	if err != nil {
-		return fmt.Errorf("%s: %w", strings.TrimPrefix(cmd.CommandPath(), "kvorum "), err)
-	}
-	if c.output.JSON() {
-		return terminal.PrintJSON(cmd.OutOrStdout(), value)
-	}
-	_, err = io.WriteString(cmd.OutOrStdout(), text)
-	return err
+	call func(context.Context, *client.Client, []string) (text string, value any, err error),
+) (cmd *cobra.Command) {
+	c := &cmdutil.Simple{Do: func(
+		_ *cmdutil.Simple, ctx context.Context, conn *client.Client, args []string,
+	) (*cmdutil.Result, error) {
+		text, value, err := call(ctx, conn, args)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", strings.TrimPrefix(cmd.CommandPath(), "kvorum "), err)
+		}
+		return &cmdutil.Result{Object: value, Text: text}, nil
+	}}
+	return c.Command(use, short, long, example, args...)
 }
 
 // jsonDone is the -o json output of the commands that modify users and roles.
@@ -99,9 +74,7 @@ user and is limited to the permissions of that user's roles (role-based access c
 			`Enable authentication. The user root must exist and have the role root. Its password is required
 from then on.`,
 			"  kvorum auth enable", nil,
-			func(
-				ctx context.Context, c *client.Client, _ *cobra.Command, _ []string,
-			) (string, any, error) {
+			func(ctx context.Context, c *client.Client, _ []string) (string, any, error) {
 				_, err := client.AuthRequest(ctx, c, pb.AuthClient.AuthEnable,
 					&pb.AuthEnableRequest{})
 				return okResult(err, "Authentication is enabled")
@@ -110,9 +83,7 @@ from then on.`,
 			"Disable authentication, which gives every client full access. Users and roles are "+
 				"kept.",
 			"  kvorum auth disable --user root", nil,
-			func(
-				ctx context.Context, c *client.Client, _ *cobra.Command, _ []string,
-			) (string, any, error) {
+			func(ctx context.Context, c *client.Client, _ []string) (string, any, error) {
 				_, err := client.AuthRequest(ctx, c, pb.AuthClient.AuthDisable,
 					&pb.AuthDisableRequest{})
 				return okResult(err, "Authentication is disabled")
@@ -120,9 +91,7 @@ from then on.`,
 		newAuthCall("status", "Show whether authentication is enabled",
 			`Show whether authentication is enabled, and the auth revision (the revision of users and roles).
 No credentials are required.`, "  kvorum auth status", nil,
-			func(
-				ctx context.Context, c *client.Client, _ *cobra.Command, _ []string,
-			) (string, any, error) {
+			func(ctx context.Context, c *client.Client, _ []string) (string, any, error) {
 				resp, err := client.AuthRequest(ctx, c, pb.AuthClient.AuthStatus,
 					&pb.AuthStatusRequest{})
 				return fmt.Sprintf("Authentication enabled: %t\nRevision of users and roles: %d\n",
@@ -147,9 +116,7 @@ func NewUserCommand() *cobra.Command {
 		newUserAddCommand(), newUserPasswdCommand(),
 		newAuthCall("delete NAME", "Delete a user", "Delete a user and invalidate its tokens.",
 			"  kvorum user delete alice", []string{"NAME"},
-			func(
-				ctx context.Context, c *client.Client, _ *cobra.Command, args []string,
-			) (string, any, error) {
+			func(ctx context.Context, c *client.Client, args []string) (string, any, error) {
 				_, err := client.AuthRequest(ctx, c, pb.AuthClient.UserDelete,
 					&pb.AuthUserDeleteRequest{Name: args[0]})
 				return okResult(err, "User %s deleted", args[0])
@@ -157,9 +124,7 @@ func NewUserCommand() *cobra.Command {
 		newAuthCall("get NAME", "Show the roles of a user",
 			"Show the roles of a user, one per line.", "  kvorum user get alice",
 			[]string{"NAME"},
-			func(
-				ctx context.Context, c *client.Client, _ *cobra.Command, args []string,
-			) (string, any, error) {
+			func(ctx context.Context, c *client.Client, args []string) (string, any, error) {
 				resp, err := client.AuthRequest(ctx, c, pb.AuthClient.UserGet,
 					&pb.AuthUserGetRequest{Name: args[0]})
 				return quotedLines(resp.GetRoles()), jsonUser{
@@ -168,18 +133,14 @@ func NewUserCommand() *cobra.Command {
 			}),
 		newAuthCall("list", "List all users", "List all users, one per line.",
 			"  kvorum user list", nil,
-			func(
-				ctx context.Context, c *client.Client, _ *cobra.Command, _ []string,
-			) (string, any, error) {
+			func(ctx context.Context, c *client.Client, _ []string) (string, any, error) {
 				resp, err := client.AuthRequest(ctx, c, pb.AuthClient.UserList,
 					&pb.AuthUserListRequest{})
 				return quotedLines(resp.GetUsers()), append([]string{}, resp.GetUsers()...), err
 			}),
 		newAuthCall("grant-role USER ROLE", "Grant a role to a user", "Grant a role to a user.",
 			"  kvorum user grant-role alice readers", []string{"USER", "ROLE"},
-			func(
-				ctx context.Context, c *client.Client, _ *cobra.Command, args []string,
-			) (string, any, error) {
+			func(ctx context.Context, c *client.Client, args []string) (string, any, error) {
 				_, err := client.AuthRequest(ctx, c, pb.AuthClient.UserGrantRole,
 					&pb.AuthUserGrantRoleRequest{User: args[0], Role: args[1]})
 				return okResult(err, "Role %s granted to user %s", args[1], args[0])
@@ -187,9 +148,7 @@ func NewUserCommand() *cobra.Command {
 		newAuthCall("revoke-role USER ROLE", "Revoke a role from a user",
 			"Revoke a role from a user.",
 			"  kvorum user revoke-role alice readers", []string{"USER", "ROLE"},
-			func(
-				ctx context.Context, c *client.Client, _ *cobra.Command, args []string,
-			) (string, any, error) {
+			func(ctx context.Context, c *client.Client, args []string) (string, any, error) {
 				_, err := client.AuthRequest(ctx, c, pb.AuthClient.UserRevokeRole,
 					&pb.AuthUserRevokeRoleRequest{Name: args[0], Role: args[1]})
 				return okResult(err, "Role %s revoked from user %s", args[1], args[0])
@@ -238,9 +197,7 @@ A user without a password can authenticate only with a TLS client certificate wh
 (CN) is the user name.`,
 		"  kvorum user add alice\n  kvorum user add alice:secret\n  kvorum user add service "+
 			"--no-password", []string{"NAME"},
-		func(
-			ctx context.Context, c *client.Client, _ *cobra.Command, args []string,
-		) (string, any, error) {
+		func(ctx context.Context, c *client.Client, args []string) (string, any, error) {
 			req := &pb.AuthUserAddRequest{
 				Name: args[0], Password: password,
 				Options: &authpb.UserAddOptions{NoPassword: none},
@@ -277,9 +234,7 @@ func newUserPasswdCommand() *cobra.Command {
 command prompts for the password or reads it from standard input. It fails for a user who was added
 with --no-password.`,
 		"  kvorum user passwd alice", []string{"NAME"},
-		func(
-			ctx context.Context, c *client.Client, _ *cobra.Command, args []string,
-		) (string, any, error) {
+		func(ctx context.Context, c *client.Client, args []string) (string, any, error) {
 			ctx = metadata.AppendToOutgoingContext(ctx, access.RequirePasswordKey, "true")
 			_, err := client.AuthRequest(ctx, c, pb.AuthClient.UserChangePassword,
 				&pb.AuthUserChangePasswordRequest{Name: args[0], Password: password})
@@ -304,18 +259,14 @@ func NewRoleCommand() *cobra.Command {
 		"  kvorum role add readers\n  kvorum role grant-permission readers read users/ --prefix",
 		newAuthCall("add NAME", "Add a role", "Add a role that has no permissions.",
 			"  kvorum role add readers", []string{"NAME"},
-			func(
-				ctx context.Context, c *client.Client, _ *cobra.Command, args []string,
-			) (string, any, error) {
+			func(ctx context.Context, c *client.Client, args []string) (string, any, error) {
 				_, err := client.AuthRequest(ctx, c, pb.AuthClient.RoleAdd,
 					&pb.AuthRoleAddRequest{Name: args[0]})
 				return okResult(err, "Role %s added", args[0])
 			}),
 		newAuthCall("delete NAME", "Delete a role", "Delete a role and revoke it from all users.",
 			"  kvorum role delete readers", []string{"NAME"},
-			func(
-				ctx context.Context, c *client.Client, _ *cobra.Command, args []string,
-			) (string, any, error) {
+			func(ctx context.Context, c *client.Client, args []string) (string, any, error) {
 				_, err := client.AuthRequest(ctx, c, pb.AuthClient.RoleDelete,
 					&pb.AuthRoleDeleteRequest{Role: args[0]})
 				return okResult(err, "Role %s deleted", args[0])
@@ -323,9 +274,7 @@ func NewRoleCommand() *cobra.Command {
 		newAuthCall("get NAME", "Show the permissions of a role",
 			"Show the permissions of a role, one per line.", "  kvorum role get readers",
 			[]string{"NAME"},
-			func(
-				ctx context.Context, c *client.Client, _ *cobra.Command, args []string,
-			) (string, any, error) {
+			func(ctx context.Context, c *client.Client, args []string) (string, any, error) {
 				resp, err := client.AuthRequest(ctx, c, pb.AuthClient.RoleGet,
 					&pb.AuthRoleGetRequest{Role: args[0]})
 				text, value := kvtext.Permissions(resp.GetPerm())
@@ -333,9 +282,7 @@ func NewRoleCommand() *cobra.Command {
 			}),
 		newAuthCall("list", "List all roles", "List all roles, one per line.",
 			"  kvorum role list", nil,
-			func(
-				ctx context.Context, c *client.Client, _ *cobra.Command, _ []string,
-			) (string, any, error) {
+			func(ctx context.Context, c *client.Client, _ []string) (string, any, error) {
 				resp, err := client.AuthRequest(ctx, c, pb.AuthClient.RoleList,
 					&pb.AuthRoleListRequest{})
 				return quotedLines(resp.GetRoles()), append([]string{}, resp.GetRoles()...), err
@@ -414,9 +361,7 @@ func newPermissionCommand(use, short, long, example string, names []string,
 	) (string, any, error)) *cobra.Command {
 	keys := &kvtext.Range{}
 	cmd := newAuthCall(use, short, long, example, names,
-		func(
-			ctx context.Context, c *client.Client, _ *cobra.Command, args []string,
-		) (string, any, error) {
+		func(ctx context.Context, c *client.Client, args []string) (string, any, error) {
 			key, err := keys.Read(args[len(args)-1])
 			if err != nil {
 				return "", nil, err

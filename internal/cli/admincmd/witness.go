@@ -23,19 +23,15 @@ const witnessChangeTimeout = time.Minute
 
 // NewWitnessCommand returns "kvorum witness" and its subcommands.
 func NewWitnessCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "witness",
-		Short: "Manage the witness that breaks ties between two or four members",
-		Long: `A witness is a small record in an S3-compatible bucket or a shared directory. With it, a cluster
+	cmd := cmdutil.NewParentCommand("witness",
+		"Manage the witness that breaks ties between two or four members",
+		`A witness is a small record in an S3-compatible bucket or a shared directory. With it, a cluster
 of two members survives the loss of either, and a cluster of four the loss of any two. It stores no
 keys and receives no traffic for ordinary writes. See docs/operations/witness.md.`,
-		Example: `  kvorum witness add /mnt/nas/kvorum
+		`  kvorum witness add /mnt/nas/kvorum
   kvorum witness status
   kvorum witness replace s3://bucket/kvorum
-  kvorum witness remove`,
-		Args: cmdutil.SuggestCommands,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
+  kvorum witness remove`)
 	const location = `
 
 LOCATION is a directory that all members mount, or s3://BUCKET/PREFIX with the parameters of

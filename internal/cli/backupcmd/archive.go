@@ -54,10 +54,28 @@ func addArchiveKeyFlag(cmd *cobra.Command) func(text string) (archive.Store, err
 	}
 }
 
+// withArchive completes a command whose argument is the URL of the archive on which run acts.
+func withArchive(
+	cmd *cobra.Command, run func(archive.Store, terminal.OutputFlag) error,
+) *cobra.Command {
+	var output terminal.OutputFlag
+	output.Add(cmd)
+	open := addArchiveKeyFlag(cmd)
+	cmd.Args = cmdutil.ExactArgs("URL")
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		store, err := open(args[0])
+		if err != nil {
+			return err
+		}
+		return run(store, output)
+	}
+	return cmd
+}
+
 // keyFlag repeats --archive-key, if it was given, for a suggested command.
 func keyFlag(cmd *cobra.Command) string {
 	if f := cmd.Flags().Lookup("archive-key"); f.Changed {
-		return " --archive-key " + cmdutil.ShellWord(f.Value.String())
+		return " --archive-key " + textutil.ShellWord(f.Value.String())
 	}
 	return ""
 }
@@ -93,16 +111,8 @@ pruned, a range is a single point in time.
 REVISIONS shows the first and last revision of a range, and SIZE the total size of its objects.`,
 		Example: "  kvorum archive list /mnt/backup/kvorum\n" +
 			"  kvorum archive list s3://backups/kvorum -o json",
-		Args: cmdutil.ExactArgs("URL"),
 	}
-	var output terminal.OutputFlag
-	output.Add(cmd)
-	open := addArchiveKeyFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		store, err := open(args[0])
-		if err != nil {
-			return err
-		}
+	return withArchive(cmd, func(store archive.Store, output terminal.OutputFlag) error {
 		c, err := loadCatalog(cmd, store)
 		if err != nil {
 			return err
@@ -131,8 +141,7 @@ REVISIONS shows the first and last revision of a range, and SIZE the total size 
 		}
 		t.Print(cmd.OutOrStdout())
 		return nil
-	}
-	return cmd
+	})
 }
 
 // errNotArchive is returned, wrapped, by loadCatalog for a location that has only other files.
@@ -205,17 +214,9 @@ since repaired with a new base snapshot are reported only by "kvorum archive ver
 every object. Only its --all detects a logical cluster that has no archive at all.`,
 		Example: "  kvorum archive status /mnt/backup/kvorum\n" +
 			"  kvorum archive status s3://backups/kvorum -o json",
-		Args: cmdutil.ExactArgs("URL"),
 	}
-	var output terminal.OutputFlag
-	output.Add(cmd)
-	open := addArchiveKeyFlag(cmd)
 	cmd.Flags().Bool("all", true, "include the archives of all logical clusters")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		store, err := open(args[0])
-		if err != nil {
-			return err
-		}
+	return withArchive(cmd, func(store archive.Store, output terminal.OutputFlag) error {
 		out, err := loadArchiveStatus(cmd, store)
 		if err != nil {
 			return err
@@ -230,8 +231,7 @@ every object. Only its --all detects a logical cluster that has no archive at al
 			err = cmp.Or[error](err, cmdutil.ReportedError{})
 		}
 		return err
-	}
-	return cmd
+	})
 }
 
 func loadArchiveStatus(cmd *cobra.Command, store archive.Store) (out archiveStatus, err error) {
@@ -315,18 +315,10 @@ that do not belong to the archive are ignored.
 
 --all also restores the root in $TMPDIR, and checks that each logical cluster has a backup.`,
 		Example: "  kvorum archive verify /mnt/backup/kvorum --all",
-		Args:    cmdutil.ExactArgs("URL"),
 	}
 	all := cmd.Flags().Bool("all", false,
 		"also check that each logical cluster has a backup; --all=false reads only the root's")
-	var output terminal.OutputFlag
-	output.Add(cmd)
-	open := addArchiveKeyFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		store, err := open(args[0])
-		if err != nil {
-			return err
-		}
+	return withArchive(cmd, func(store archive.Store, output terminal.OutputFlag) error {
 		c, err := loadCatalog(cmd, store)
 		if err != nil {
 			return fmt.Errorf("archive verify: %w", err)
@@ -356,8 +348,7 @@ that do not belong to the archive are ignored.
 			err = cmp.Or[error](err, cmdutil.ReportedError{})
 		}
 		return err
-	}
-	return cmd
+	})
 }
 
 // printProblems prints problems as a table, or nothing if the list is empty.
@@ -381,16 +372,8 @@ func newArchiveAcceptCommand() *cobra.Command {
 that usually means a missing mount. If the earlier archive is lost or was removed on purpose, run
 this command to accept the new one, or an empty directory. It takes effect within 10 seconds.`,
 		Example: "  kvorum archive accept /mnt/backup/kvorum",
-		Args:    cmdutil.ExactArgs("URL"),
 	}
-	var output terminal.OutputFlag
-	output.Add(cmd)
-	open := addArchiveKeyFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		store, err := open(args[0])
-		if err != nil {
-			return err
-		}
+	return withArchive(cmd, func(store archive.Store, output terminal.OutputFlag) error {
 		if err := archive.Accept(cmd.Context(), store); err != nil {
 			return fmt.Errorf("archive accept: %w", err)
 		}
@@ -400,6 +383,5 @@ this command to accept the new one, or an empty directory. It takes effect withi
 		}
 		fmt.Fprintf(cmd.OutOrStdout(), "accepted the archive in %s\n", store)
 		return nil
-	}
-	return cmd
+	})
 }

@@ -34,18 +34,10 @@ Members prune automatically, and record their retention in the archive. A period
 the longest one recorded there.`,
 		Example: "  kvorum archive prune /mnt/backup/kvorum --dry-run\n" +
 			"  kvorum archive prune /mnt/backup/kvorum --all-days 2 --daily-days 14",
-		Args: cmdutil.ExactArgs("URL"),
 	}
-	var output terminal.OutputFlag
-	output.Add(cmd)
-	open := addArchiveKeyFlag(cmd)
 	readRetention := addRetentionFlags(cmd)
 	dry := cmd.Flags().Bool("dry-run", false, "report what would be deleted, without deleting it")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		store, err := open(args[0])
-		if err != nil {
-			return err
-		}
+	return withArchive(cmd, func(store archive.Store, output terminal.OutputFlag) error {
 		// A job may prune a volume that no member has used yet, and that has other files.
 		if _, err := loadCatalog(cmd, store); errors.Is(err, errNotArchive) {
 			fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: %v\n", err)
@@ -77,8 +69,7 @@ the longest one recorded there.`,
 		fmt.Fprintf(cmd.OutOrStdout(), "%s %s, %s; %s\n", verb,
 			textutil.Pluralize(done.Objects, "object"), terminal.Size(done.SizeBytes), kept)
 		return nil
-	}
-	return cmd
+	})
 }
 
 // maxRetentionDays keeps a period from overflowing a time.Duration.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kvorum/kvorum/internal/cli/cmdutil"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // ownershipNotice returns a hook for a command that creates the data directory dir. If the
@@ -18,7 +18,7 @@ func ownershipNotice(dir string) func(*cobra.Command, []string) {
 	return func(cmd *cobra.Command, _ []string) {
 		if os.Geteuid() == 0 && OwnedByRoot(dir) {
 			fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: the data directory is owned by root; if the "+
-				"member runs as another user, run: chown -R USER: %s\n", cmdutil.ShellWord(top))
+				"member runs as another user, run: chown -R USER: %s\n", textutil.ShellWord(top))
 		}
 	}
 }

@@ -140,7 +140,7 @@ func (c *restoreCommand) run(cmd *cobra.Command, _ []string) error {
 	})
 	if errors.Is(err, archive.ErrDamaged) || errors.Is(err, archive.ErrNotExist) {
 		err = fmt.Errorf("%w; to list all problems, run: kvorum archive verify %s", err,
-			cmdutil.ShellWord(c.from)+keyFlag(cmd))
+			textutil.ShellWord(c.from)+keyFlag(cmd))
 	}
 	if err != nil {
 		return fmt.Errorf("restore: %w", err)
@@ -262,12 +262,12 @@ func rejectSnapshot(cmd *cobra.Command, path string) error {
 	if backup, _ := snapshotfile.CheckHost(path); backup != nil {
 		return usage.Errorf("restore: %s is the backup of an application built on package host: "+
 			"start one member of that application with --restore-snapshot %s", path,
-			cmdutil.ShellWord(path))
+			textutil.ShellWord(path))
 	}
-	command := "kvorum snapshot restore " + cmdutil.ShellWord(path)
+	command := "kvorum snapshot restore " + textutil.ShellWord(path)
 	for _, name := range newMemberFlags {
 		if f := cmd.Flags().Lookup(name); f.Changed {
-			command += " --" + name + " " + cmdutil.ShellWord(f.Value.String())
+			command += " --" + name + " " + textutil.ShellWord(f.Value.String())
 		}
 	}
 	if snapshotfile.IsSet(path) {

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/util/terminal"
-	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -32,9 +31,6 @@ func ByteProgress(p *terminal.Progress, what string) func(done, all int64) {
 		p.Show("%s of %s %s", terminal.Size(done), terminal.Size(all), what)
 	}
 }
-
-// ShellWord is textutil.ShellWord.
-func ShellWord(arg string) string { return textutil.ShellWord(arg) }
 
 // Confirm prompts for the confirmation of a step that gives up data, unless yes is set. Without a
 // terminal, it prints the warning and returns a usage error.

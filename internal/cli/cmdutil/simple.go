@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 
 	"github.com/spf13/cobra"
 
@@ -23,10 +24,10 @@ type Simple struct {
 	) (*Result, error)
 }
 
-// Result is the output of a Simple: object with -o json, otherwise lines followed by
-// table.
+// Result is the output of a Simple: Object with -o json, and otherwise Text, Lines and Table.
 type Result struct {
 	Object any
+	Text   string
 	Table  terminal.Table
 	Lines  []string
 	Failed bool // the output reports a failure; exit with status 1
@@ -57,6 +58,9 @@ func (c *Simple) run(cmd *cobra.Command, args []string) error {
 	if c.output.JSON() {
 		err = terminal.PrintJSON(cmd.OutOrStdout(), res.Object)
 	} else {
+		if res.Text != "" {
+			_, err = io.WriteString(cmd.OutOrStdout(), res.Text)
+		}
 		for _, line := range res.Lines {
 			fmt.Fprintln(cmd.OutOrStdout(), line)
 		}

@@ -22,20 +22,16 @@ import (
 
 // NewQuotaCommand returns "kvorum quota" and its subcommands.
 func NewQuotaCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "quota",
-		Short: "Limit the number and size of the keys under a prefix",
-		Long: `Limit the number and size of the keys under a prefix, so that one tenant cannot fill the database.
+	cmd := cmdutil.NewParentCommand("quota",
+		"Limit the number and size of the keys under a prefix",
+		`Limit the number and size of the keys under a prefix, so that one tenant cannot fill the database.
 
 A write that would exceed a quota fails with etcd's error "database space exceeded". No alarm is
 raised, and other prefixes are not affected. Deletes and writes that do not increase the usage
 always succeed. If quotas are nested, a write must fit into all of them.`,
-		Example: `  kvorum quota set --prefix /a/ --max-keys 5
+		`  kvorum quota set --prefix /a/ --max-keys 5
   kvorum quota list
-  kvorum quota delete --prefix /a/`,
-		Args: cmdutil.SuggestCommands,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
+  kvorum quota delete --prefix /a/`)
 	list := &cmdutil.Simple{Do: listQuotas}
 	cmd.AddCommand(newQuotaSetCommand(), newQuotaUpdateCommand(), newQuotaDeleteCommand(),
 		list.Command("list", "List the quotas and their usage",

@@ -53,7 +53,8 @@ type getResult struct {
 	KVs      []*keyValue `json:"kvs,omitempty"`
 }
 
-func getOf(resp *pb.RangeResponse, withValues bool) getResult {
+// GetJSON returns the -o json form of a range response.
+func GetJSON(resp *pb.RangeResponse, withValues bool) getResult {
 	out := getResult{Revision: resp.GetHeader().GetRevision(), Count: resp.Count, More: resp.More}
 	for _, kv := range resp.Kvs {
 		out.KVs = append(out.KVs, keyValueOf(kv, withValues))
@@ -67,7 +68,8 @@ type putResult struct {
 	PrevKV   *keyValue `json:"prev_kv,omitempty"`
 }
 
-func putOf(resp *pb.PutResponse) putResult {
+// PutJSON returns the -o json form of a put response.
+func PutJSON(resp *pb.PutResponse) putResult {
 	return putResult{
 		Revision: resp.GetHeader().GetRevision(), PrevKV: keyValueOf(resp.PrevKv, true),
 	}
@@ -80,7 +82,8 @@ type delResult struct {
 	PrevKVs  []*keyValue `json:"prev_kvs,omitempty"`
 }
 
-func delOf(resp *pb.DeleteRangeResponse) delResult {
+// DelJSON returns the -o json form of a delete response.
+func DelJSON(resp *pb.DeleteRangeResponse) delResult {
 	out := delResult{Revision: resp.GetHeader().GetRevision(), Deleted: resp.Deleted}
 	for _, kv := range resp.PrevKvs {
 		out.PrevKVs = append(out.PrevKVs, keyValueOf(kv, true))
@@ -103,7 +106,8 @@ type txnResponse struct {
 	Txn *txnResult `json:"txn,omitempty"`
 }
 
-func txnOf(resp *pb.TxnResponse) *txnResult {
+// TxnJSON returns the -o json form of a transaction response.
+func TxnJSON(resp *pb.TxnResponse) *txnResult {
 	out := &txnResult{
 		Revision: resp.GetHeader().GetRevision(), Succeeded: resp.Succeeded,
 		Responses: []txnResponse{},
@@ -112,13 +116,13 @@ func txnOf(resp *pb.TxnResponse) *txnResult {
 		var one txnResponse
 		switch r := r.Response.(type) {
 		case *pb.ResponseOp_ResponseRange:
-			one.Get = new(getOf(r.ResponseRange, true))
+			one.Get = new(GetJSON(r.ResponseRange, true))
 		case *pb.ResponseOp_ResponsePut:
-			one.Put = new(putOf(r.ResponsePut))
+			one.Put = new(PutJSON(r.ResponsePut))
 		case *pb.ResponseOp_ResponseDeleteRange:
-			one.Del = new(delOf(r.ResponseDeleteRange))
+			one.Del = new(DelJSON(r.ResponseDeleteRange))
 		case *pb.ResponseOp_ResponseTxn:
-			one.Txn = txnOf(r.ResponseTxn)
+			one.Txn = TxnJSON(r.ResponseTxn)
 		}
 		out.Responses = append(out.Responses, one)
 	}
@@ -139,18 +143,6 @@ func EventType(e *mvccpb.Event) string {
 	}
 	return "put"
 }
-
-// GetJSON returns the -o json form of a range response.
-func GetJSON(resp *pb.RangeResponse, withValues bool) any { return getOf(resp, withValues) }
-
-// PutJSON returns the -o json form of a put response.
-func PutJSON(resp *pb.PutResponse) any { return putOf(resp) }
-
-// DelJSON returns the -o json form of a delete response.
-func DelJSON(resp *pb.DeleteRangeResponse) any { return delOf(resp) }
-
-// TxnJSON returns the -o json form of a transaction response.
-func TxnJSON(resp *pb.TxnResponse) any { return txnOf(resp) }
 
 // EventJSON returns the -o json form of a watch event.
 func EventJSON(e *mvccpb.Event) any {

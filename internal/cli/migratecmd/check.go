@@ -19,8 +19,8 @@ import (
 
 // CheckReport is the result of "kvorum migrate check".
 type CheckReport struct {
-	Result   Result   `json:"result"`
-	Findings Findings `json:"checks"`
+	Result   migration.Verdict  `json:"result"`
+	Findings migration.Findings `json:"checks"`
 }
 
 // Check reports what would block the migration of a cluster and of one of its members. If source is
@@ -30,7 +30,8 @@ func Check(
 	ctx context.Context, c Cluster, source *Source, noSource error, progress func(string),
 ) *CheckReport {
 	var facts migration.Facts
-	var own Findings // the checks that a starting member performs in other ways, or not at all
+	// own has the checks that a starting member performs in other ways, or not at all.
+	var own migration.Findings
 	progress("querying the members")
 	s, err := c.survey(ctx)
 	if err != nil {
@@ -67,12 +68,16 @@ func Check(
 // Print prints the report in human-readable form.
 func (r *CheckReport) Print(out io.Writer) {
 	r.Findings.Print(out)
-	fmt.Fprintln(out, "\n"+map[Result]string{
-		OK:        "Nothing blocks the migration of this member.",
-		Warning:   "Nothing blocks the migration of this member. Review the warnings first.",
-		Unchecked: "The check is incomplete: no blocker was found, but some items are unchecked.",
-		Failed:    "The migration is blocked. Fix the failed items, and run the check again.",
-	}[r.Result])
+	summary := "Nothing blocks the migration of this member."
+	switch r.Result {
+	case migration.Warning:
+		summary += " Review the warnings first."
+	case migration.Unchecked:
+		summary = "The check is incomplete: no blocker was found, but some items are unchecked."
+	case migration.Failed:
+		summary = "The migration is blocked. Fix the failed items, and run the check again."
+	}
+	fmt.Fprintln(out, "\n"+summary)
 }
 
 // unhealthy returns the reason why a member cannot serve requests, or nil.
@@ -156,7 +161,7 @@ func (s *survey) downgrading(ctx context.Context, m *Member) (bool, error) {
 }
 
 // checkAuth adds a finding only if the cluster has authentication and an older etcd's rules.
-func (s *survey) checkAuth(ctx context.Context, f *Findings) {
+func (s *survey) checkAuth(ctx context.Context, f *migration.Findings) {
 	const check = "auth"
 	m := s.etcdVoter()
 	// etcd 3.4 has no AuthStatus.
@@ -166,7 +171,7 @@ func (s *survey) checkAuth(ctx context.Context, f *Findings) {
 	}
 	conn, err := client.Dial(m.Endpoint, s.Config)
 	if err != nil {
-		f.Add(check, Unchecked, "member %s: %v", m.Name, err)
+		f.Add(check, migration.Unchecked, "member %s: %v", m.Name, err)
 		return
 	}
 	defer conn.Close()
@@ -174,10 +179,10 @@ func (s *survey) checkAuth(ctx context.Context, f *Findings) {
 	defer cancel()
 	switch resp, err := pb.NewAuthClient(conn).AuthStatus(ctx, &pb.AuthStatusRequest{}); {
 	case err != nil && !isDenied(err): // these releases require the root role
-		f.Add(check, Unchecked, "member %s: %v", m.Name, err)
+		f.Add(check, migration.Unchecked, "member %s: %v", m.Name, err)
 	case err != nil || resp.Enabled:
-		f.Add(check, Warning, "etcd %s skips some permission checks, and so does Kvorum until you "+
-			"set --strict-auth; for a single member or a stopped cluster, that requires "+
-			"KVORUM_ETCD_VERSION=%[1]s", m.Version)
+		f.Add(check, migration.Warning, "etcd %s skips some permission checks, and so does "+
+			"Kvorum until you set --strict-auth; for a single member or a stopped cluster, that "+
+			"requires KVORUM_ETCD_VERSION=%[1]s", m.Version)
 	}
 }

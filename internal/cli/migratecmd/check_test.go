@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
 )
 
@@ -20,7 +21,7 @@ func match(t *testing.T, got, pattern string) {
 	}
 }
 
-func text(f Findings) string {
+func text(f migration.Findings) string {
 	var out strings.Builder
 	f.Print(&out)
 	return out.String()
@@ -54,11 +55,11 @@ func TestVersions(t *testing.T) {
 func TestUnreachableClusterIsUnchecked(t *testing.T) {
 	r := Check(t.Context(), Cluster{}, nil, errors.New("no source"), func(string) {})
 	for _, f := range r.Findings {
-		if f.Result != Unchecked {
+		if f.Result != migration.Unchecked {
 			t.Errorf("%+v", f)
 		}
 	}
-	if r.Result != Unchecked || len(r.Findings) != 8 {
+	if r.Result != migration.Unchecked || len(r.Findings) != 8 {
 		t.Errorf("%+v", r)
 	}
 }
@@ -81,7 +82,7 @@ func TestFlags(t *testing.T) {
 		"--config-file " + file:                    `flags +failed .*election-timeout`,
 		"--config-file " + file + ".x":             `flags +unchecked`,
 	} {
-		var f Findings
+		var f migration.Findings
 		checkFlags(&f, &Source{Arguments: strings.Fields(args)})
 		match(t, text(f), want)
 	}
@@ -105,7 +106,7 @@ func TestManifest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, member := checkFlags(new(Findings), s)
+	_, member := checkFlags(new(migration.Findings), s)
 	match(t, fmt.Sprintln(s.Arguments[1:], s.Environment, s.MemoryBytes>>20,
 		filepath.ToSlash(member.Server.DataDir)),
 		`^\[--name=a --initial-cluster-token=\$\(NODE\)\] \[ETCD_LOG_LEVEL=warn\] 512 /mnt/etcd/data`)
@@ -156,7 +157,7 @@ func TestProcess(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, member := checkFlags(new(Findings), s)
+	_, member := checkFlags(new(migration.Findings), s)
 	match(t, fmt.Sprint(s.MemoryBytes, " ", member.Server.DataDir), `^4096 .*/proc/7/root/data$`)
 	write(t, filepath.Join(root, "proc/9/comm"), "etcd\n")
 	_, err = FindProcess(root)
@@ -203,7 +204,7 @@ func TestTLSFiles(t *testing.T) {
 		"--client-crl-file=" + damaged: `flags +failed .*is damaged`,
 		dialsWithoutHost:               `flags +warning .*names no host`,
 	} {
-		var f Findings
+		var f migration.Findings
 		checkFlags(&f, &Source{Arguments: strings.Fields(common + args)})
 		match(t, text(f), want)
 	}

@@ -24,12 +24,12 @@ var errOtherCluster = errors.New("not a member of the cluster that was checked")
 // observeMember checks the flags of one member, and adds its files and resources to the facts. s is
 // nil if the cluster did not respond. It returns the member's configuration if that is valid.
 func observeMember(
-	facts *migration.Facts, f *Findings, s *survey, source *Source, noSource error,
+	facts *migration.Facts, f *migration.Findings, s *survey, source *Source, noSource error,
 ) *node.Config {
 	var member *node.Config
 	var flags *config.Config
 	if source == nil {
-		f.Add("flags", Unchecked, "%v", noSource)
+		f.Add("flags", migration.Unchecked, "%v", noSource)
 	} else {
 		flags, member = checkFlags(f, source)
 	}
@@ -40,7 +40,7 @@ func observeMember(
 	}
 	facts.Data = observeData(facts, s, member.Server.DataDir, flags.Text("wal-dir"))
 	if errors.Is(facts.Data, errOtherCluster) {
-		f.Add("data", Failed, "%v", facts.Data)
+		f.Add("data", migration.Failed, "%v", facts.Data)
 		facts.Data = errors.New("requires a member of the cluster that was checked")
 	}
 	facts.Disk.Value, facts.Disk.Unknown = observeDisk(member.Server.DataDir)
@@ -56,7 +56,7 @@ func observeMember(
 }
 
 // checkFlags validates the settings as "kvorum etcd" would. It returns nil if they are invalid.
-func checkFlags(f *Findings, source *Source) (*config.Config, *node.Config) {
+func checkFlags(f *migration.Findings, source *Source) (*config.Config, *node.Config) {
 	const check = "flags"
 	var readErr error
 	flags, err := config.Load(config.Input{
@@ -75,40 +75,40 @@ func checkFlags(f *Findings, source *Source) (*config.Config, *node.Config) {
 	}
 	switch {
 	case readErr != nil || errors.Is(err, os.ErrPermission):
-		f.Add(check, Unchecked, "%s: %v", source.Origin, err)
+		f.Add(check, migration.Unchecked, "%s: %v", source.Origin, err)
 		return nil, nil
 	case err != nil:
-		f.Add(check, Failed, "%s: %v", source.Origin, err)
+		f.Add(check, migration.Failed, "%s: %v", source.Origin, err)
 		return nil, nil
 	case flags.Bool("force-new-cluster"):
-		f.Add(check, Failed, "%s: a restart with --force-new-cluster would remove all other "+
-			"members: remove the flag", source.Origin)
+		f.Add(check, migration.Failed, "%s: a restart with --force-new-cluster would remove "+
+			"all other members: remove the flag", source.Origin)
 	default:
 		err := cmp.Or(member.CheckSettings(), daemon.CheckLogs(flags, member))
 		checkFiles(f, source, flags.Explain(err))
 	}
 	if note := member.PeerCertificateNote(); note != "" {
-		f.Add(check, Warning, "%s", note)
+		f.Add(check, migration.Warning, "%s", note)
 	}
 	for _, n := range flags.Notices {
 		if n.Warn {
-			f.Add(check, Warning, "%s", n.Text())
+			f.Add(check, migration.Warning, "%s", n.Text())
 		}
 	}
 	return flags, member
 }
 
 // checkFiles reports err, the result of the checks that open the certificates, keys and logs.
-func checkFiles(f *Findings, source *Source, err error) {
+func checkFiles(f *migration.Findings, source *Source, err error) {
 	const check = "flags"
 	switch {
 	case err == nil:
-		f.Add(check, OK, "Kvorum accepts the settings of %s", source.Origin)
+		f.Add(check, migration.OK, "Kvorum accepts the settings of %s", source.Origin)
 	case errors.Is(err, os.ErrPermission), errors.Is(err, os.ErrNotExist):
 		// The file may be on a volume that only the member's container has.
-		f.Add(check, Unchecked, "%s: %v", source.Origin, err)
+		f.Add(check, migration.Unchecked, "%s: %v", source.Origin, err)
 	default:
-		f.Add(check, Failed, "%s: %v", source.Origin, err)
+		f.Add(check, migration.Failed, "%s: %v", source.Origin, err)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
@@ -37,7 +38,7 @@ func TestCheckNetworkWarnsOnlyOfRunningPeers(t *testing.T) {
 		{Name: "firewalled", status: running, peerURLs: closed},
 		{Name: "late", status: running, peerURLs: serve(-time.Hour)},
 	}, 0)
-	if len(f) != 2 || f.Worst() != Warning ||
+	if len(f) != 2 || f.Worst() != migration.Warning ||
 		!strings.Contains(f[0].Detail, "firewalled is running, but a new connection") ||
 		!strings.Contains(f[1].Detail, "clock of member late") {
 		t.Errorf("got %+v", f)

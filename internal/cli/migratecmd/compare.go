@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
@@ -44,10 +45,12 @@ type comparison struct {
 }
 
 // compare adds a finding for each kind of data of a Kvorum member.
-func (s *survey) compare(ctx context.Context, f *Findings, m *Member, progress func(string)) {
+func (s *survey) compare(
+	ctx context.Context, f *migration.Findings, m *Member, progress func(string),
+) {
 	c := comparison{survey: s, etcd: s.etcdVoter(), kvorum: m, progress: progress}
 	if c.etcd == nil {
-		f.Add(m.Name, Unchecked, "no voting etcd member is available for a comparison")
+		f.Add(m.Name, migration.Unchecked, "no voting etcd member is available for a comparison")
 		return
 	}
 	for _, part := range []struct {
@@ -58,13 +61,13 @@ func (s *survey) compare(ctx context.Context, f *Findings, m *Member, progress f
 		progress("comparing " + check)
 		switch summary, err := part.compare(ctx); {
 		case err == nil:
-			f.Add(check, OK, "%s", summary)
+			f.Add(check, migration.OK, "%s", summary)
 		case errors.As(err, new(difference)):
-			f.Add(check, Failed, "differs from %s: %v", c.etcd.Name, err)
+			f.Add(check, migration.Failed, "differs from %s: %v", c.etcd.Name, err)
 		case isDenied(err):
-			f.Add(check, Unchecked, "%v: specify --user root", err)
+			f.Add(check, migration.Unchecked, "%v: specify --user root", err)
 		default:
-			f.Add(check, Unchecked, "%v", err)
+			f.Add(check, migration.Unchecked, "%v", err)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
+	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
@@ -47,7 +48,7 @@ func (c *migrateCommand) cluster() (Cluster, error) {
 
 // print prints a report, and returns the error that produces its exit status.
 func (c *migrateCommand) print(
-	out io.Writer, report interface{ Print(io.Writer) }, result Result,
+	out io.Writer, report interface{ Print(io.Writer) }, result migration.Verdict,
 ) error {
 	if !c.output.JSON() {
 		report.Print(out)
@@ -55,9 +56,9 @@ func (c *migrateCommand) print(
 		return err
 	}
 	switch result {
-	case Failed:
+	case migration.Failed:
 		return procgroup.ExitError{Status: exitCheckFailed}
-	case Unchecked:
+	case migration.Unchecked:
 		return procgroup.ExitError{Status: exitUnchecked}
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"io"
 	"strconv"
 
+	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
@@ -29,14 +30,14 @@ const (
 
 // StatusReport is the result of "kvorum migrate status".
 type StatusReport struct {
-	Result Result `json:"result"`
-	Phase  Phase  `json:"phase"`
+	Result migration.Verdict `json:"result"`
+	Phase  Phase             `json:"phase"`
 	// Rollback is "possible", "impossible" or "unknown". It refers to restarting etcd on the
 	// members' data directories without losing writes.
-	Rollback string    `json:"rollback"`
-	Next     string    `json:"next_step"`
-	Members  []*Member `json:"members"`
-	Findings Findings  `json:"checks"`
+	Rollback string             `json:"rollback"`
+	Next     string             `json:"next_step"`
+	Members  []*Member          `json:"members"`
+	Findings migration.Findings `json:"checks"`
 }
 
 // Status reports the phase of a migration. With compare, it also compares the data of each Kvorum
@@ -53,14 +54,14 @@ func Status(
 		return nil, err
 	}
 	defer s.close()
-	r := &StatusReport{Members: s.members, Findings: Findings{}}
+	r := &StatusReport{Members: s.members, Findings: migration.Findings{}}
 	r.Phase, r.Rollback = s.phase()
 	for _, m := range s.where(func(m *Member) bool { return m.status == nil }) {
-		r.Findings.Add(m.Name, Unchecked, "%s", m.Error)
+		r.Findings.Add(m.Name, migration.Unchecked, "%s", m.Error)
 	}
 	for _, m := range s.members {
 		for _, blocker := range m.blockers {
-			r.Findings.Add(m.Name+" cutover", Warning, "%s", blocker)
+			r.Findings.Add(m.Name+" cutover", migration.Warning, "%s", blocker)
 		}
 	}
 	allKvorum := len(s.where(func(m *Member) bool { return m.Runs != runsKvorum })) == 0
@@ -95,12 +96,12 @@ func (s *survey) phase() (phase Phase, rollback string) {
 	return NotStarted, "possible"
 }
 
-func (s *survey) nextStep(phase Phase, comparison Result) string {
+func (s *survey) nextStep(phase Phase, comparison migration.Verdict) string {
 	silent := s.where(func(m *Member) bool { return m.status == nil })
 	etcd := s.where(func(m *Member) bool { return m.Runs == runsEtcd })
 	held := s.where(func(m *Member) bool { return m.Following && m.held })
 	switch {
-	case comparison == Failed:
+	case comparison == migration.Failed:
 		// A rollback would keep the difference, because checkpoints write it to etcd's database.
 		return "Do not continue: the data differs. Remove each member that differs from the " +
 			"cluster, add it back as etcd with an empty data directory, and report the difference."
@@ -122,7 +123,7 @@ func (s *survey) nextStep(phase Phase, comparison Result) string {
 	case len(etcd) == 0:
 		return fmt.Sprintf("Restart member %s without --hold-upgrade to allow the cutover.",
 			held[0].Name)
-	case comparison == Unchecked:
+	case comparison == migration.Unchecked:
 		return "Repeat the comparison before you replace another member."
 	case phase == NotStarted:
 		return fmt.Sprintf("Run \"kvorum migrate check\" on each member's machine. Then replace "+

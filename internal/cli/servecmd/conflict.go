@@ -29,6 +29,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/terminal"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -217,11 +218,11 @@ func (r *conflictResult) print(out io.Writer) {
 		if s.Leader == "" {
 			fmt.Fprintf(out, "  - Unless it gains a quorum when its other members start, stop %s "+
 				"too, run\n    \"kvorum recover --from %s\" with its flags, --all and --fence, "+
-				"and start it.\n", name, cmdutil.ShellWord(name))
+				"and start it.\n", name, textutil.ShellWord(name))
 		}
 		fmt.Fprintf(out, "  - On %s, run:\n    kvorum conflict --endpoints %s --keep %s "+
 			"--data-dir DIR\n", strings.Join(others, ", "), cmp.Or(s.Endpoint, "ENDPOINT"),
-			cmdutil.ShellWord(name))
+			textutil.ShellWord(name))
 	}
 }
 
@@ -360,6 +361,6 @@ func (c *conflictCommand) setRootAside(
 	}
 	fmt.Fprintf(out, "If the cluster runs with --autopilot, start the member as usual. Otherwise "+
 		"run this, which prints how to start it:\n  kvorum member replace --endpoints %s %s %s\n",
-		side.Endpoint, cmdutil.ShellWord(id.Name), strings.Join(members[i].PeerURLs, ","))
+		side.Endpoint, textutil.ShellWord(id.Name), strings.Join(members[i].PeerURLs, ","))
 	return nil
 }

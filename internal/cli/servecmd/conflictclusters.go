@@ -13,12 +13,12 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/clusterspb"
-	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/internal/recovery"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // clusterConflict is a logical cluster whose members have conflicting histories.
@@ -73,10 +73,10 @@ func (c clusterConflict) print(out io.Writer) {
 		if s.Leader != "" {
 			fmt.Fprintf(out, "stop each other machine in turn, and run there:\n    kvorum "+
 				"conflict --endpoints ENDPOINT --keep %s --data-dir DIR\n",
-				cmdutil.ShellWord(s.Leader))
+				textutil.ShellWord(s.Leader))
 		} else {
 			fmt.Fprintf(out, "stop %s, and run with its flags:\n    kvorum recover --cluster %s "+
-				"--from %[1]s\n", cmdutil.ShellWord(s.Members[0]), c.Name)
+				"--from %[1]s\n", textutil.ShellWord(s.Members[0]), c.Name)
 		}
 	}
 }

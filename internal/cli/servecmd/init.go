@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/servecmd/provision"
 	"github.com/kvorum/kvorum/internal/util/terminal"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -109,7 +109,7 @@ renewals do not exceed that validity.`,
 }
 
 func printInitSteps(out io.Writer, dir string, r provision.Request, result provision.Result) {
-	path := func(name string) string { return cmdutil.ShellWord(filepath.Join(dir, name)) }
+	path := func(name string) string { return textutil.ShellWord(filepath.Join(dir, name)) }
 	state := "is up to date"
 	if result.IsNew {
 		state = "was created for a new cluster"
@@ -171,7 +171,7 @@ func printInitSteps(out io.Writer, dir string, r provision.Request, result provi
 	}
 	fmt.Fprintf(out, "\nThen verify the cluster:\n  . %s\n  kvorum status --wait\n"+
 		"  kvorum check production\n",
-		cmdutil.ShellWord(filepath.Clean(dir)+"/admin.env"))
+		textutil.ShellWord(filepath.Clean(dir)+"/admin.env"))
 	for _, key := range []string{"archive", "memory-budget"} {
 		if result.Settings[key] == "" {
 			fmt.Fprintf(out, "\nFor production, first run this command again with --%s.\n", key)

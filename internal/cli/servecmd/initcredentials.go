@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/servecmd/provision"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // This file has the flags and the output of "kvorum init" for revocations and key rotations.
@@ -29,7 +29,7 @@ func addRotationFlags(f *pflag.FlagSet, r *provision.Request) {
 // printExpiry prints what to do before the first certificate expires.
 func printExpiry(out io.Writer, dir string, result provision.Result) {
 	date := result.Expires.UTC().Format(time.DateOnly)
-	dir = cmdutil.ShellWord(filepath.Clean(dir))
+	dir = textutil.ShellWord(filepath.Clean(dir))
 	switch {
 	case result.Rotation != nil && result.Rotation.Step == provision.StepTrust:
 		fmt.Fprintf(out, "The current certificates are valid until %s.\n", date)
@@ -85,7 +85,7 @@ func printRevocations(out io.Writer, dir string, result provision.Result, allMov
 		"for the storage, and run:\n  kvorum user passwd root")
 	if result.Settings["archive"] != "" {
 		fmt.Fprintf(out, "  kvorum init %s --rotate-archive-key\n",
-			cmdutil.ShellWord(filepath.Clean(dir)))
+			textutil.ShellWord(filepath.Clean(dir)))
 	}
 }
 
@@ -128,7 +128,7 @@ func checkRevocations(result provision.Result) error {
 
 // printRotationSteps prints what follows the installation of the members.
 func printRotationSteps(out io.Writer, dir string, r provision.Request, result provision.Result) {
-	path := func(name string) string { return cmdutil.ShellWord(filepath.Join(dir, name)) }
+	path := func(name string) string { return textutil.ShellWord(filepath.Join(dir, name)) }
 	if r.RotateArchiveKey {
 		fmt.Fprintf(out, "\nTo encrypt new backups with the new key, do a rolling restart. "+
 			"Give %s to all\nprograms that read the backup.\n", path("archive.key"))

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/servecmd/provision"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // warnOfPeerPort warns of NAME=HOST:2380, which resembles an entry of --initial-cluster. It is not
@@ -43,7 +43,7 @@ func printRestoreSteps(out io.Writer, result provision.Result) {
 	}
 	restore := "kvorum snapshot restore BACKUP"
 	if archive := result.Settings["archive"]; archive != "" {
-		restore = "kvorum restore --from " + cmdutil.ShellWord(archive) + " --all --fence"
+		restore = "kvorum restore --from " + textutil.ShellWord(archive) + " --all --fence"
 	}
 	fmt.Fprintf(out, `
 All members have moved. If they keep their data, add --force above. Otherwise, restore a backup on
@@ -55,7 +55,7 @@ each machine, with the member's NAME, and with one TOKEN that you have never use
   chown -R kvorum: /var/lib/kvorum
 When all members have their data, start each one:
   systemctl enable --now --no-block kvorum
-`, restore, cmdutil.ShellWord(strings.Join(peers, ",")))
+`, restore, textutil.ShellWord(strings.Join(peers, ",")))
 }
 
 // installOrder puts the members with new keys first. Any other member would bring the revocation of

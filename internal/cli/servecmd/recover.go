@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/internal/util/terminal"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -60,7 +61,7 @@ procedures.`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return usage.Errorf("recover accepts no arguments: use --data-dir %s",
-					cmdutil.ShellWord(args[0]))
+					textutil.ShellWord(args[0]))
 			}
 			return nil
 		},

@@ -306,7 +306,7 @@ func (c *recoverCommand) nextSteps() (steps []string) {
 	for _, w := range slices.Backward(c.Job.Fencing.Witnesses) {
 		if w.Setting.ID != 0 {
 			return append(steps, fmt.Sprintf("Add a new witness with \"kvorum witness add %s\", "+
-				"unless a member runs with --witness.", cmdutil.ShellWord(w.Setting.Location)))
+				"unless a member runs with --witness.", textutil.ShellWord(w.Setting.Location)))
 		}
 	}
 	return steps

@@ -275,7 +275,7 @@ func (c *setAsideCommand) checkRoot(p *restore.Plan) error {
 		found = ""
 	case !isNamed && (needsName || c.walDir != ""):
 		return usage.Errorf("the Raft log is outside %s: to move it too, pass --wal-dir %s",
-			c.dataDir, cmdutil.ShellWord(found))
+			c.dataDir, textutil.ShellWord(found))
 	case dir.LacksLogDisk(vfs.Default):
 		p.Warn("the Raft log is missing from %s, and has the newest writes: if its disk is only "+
 			"not mounted, mount it before you recover or restore", found)

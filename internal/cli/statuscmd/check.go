@@ -12,22 +12,16 @@ import (
 
 // NewCheckCommand returns "kvorum check" and its subcommands.
 func NewCheckCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "check",
-		Short: "Check production readiness and performance",
-		Long: `Apply the production checklist, or compare disk, network or cluster performance with limits. The
+	return cmdutil.NewParentCommand("check", "Check production readiness and performance",
+		`Apply the production checklist, or compare disk, network or cluster performance with limits. The
 exit status is 0 if the check passes and 1 if it does not. The disk and network checks do not
 require a running member.`,
-		Example: `  kvorum check production
+		`  kvorum check production
   kvorum check disk /var/lib/kvorum
   kvorum check network 10.0.0.2:2380,10.0.0.3:2380
   kvorum check perf --load m`,
-		Args: cmdutil.SuggestCommands,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(newCheckDiskCommand(), newCheckNetworkCommand(), newCheckPerfCommand(),
+		newCheckDiskCommand(), newCheckNetworkCommand(), newCheckPerfCommand(),
 		newCheckConfigCommand(), newCheckContainerCommand(), newCheckProductionCommand())
-	return cmd
 }
 
 // printVerdicts prints the table of measurements, followed by the result of each limit check.

@@ -39,7 +39,7 @@ subdirectory of --raft_data_dir.`,
 		Example: `  kvorum inspect /var/lib/kvorum/data
   kvorum inspect /var/lib/kvorum/data -o json
   kvorum inspect log /var/lib/kvorum/data --from 1000`,
-		Args: c.args,
+		Args: cmdutil.ExactArgs("DIRECTORY"),
 		RunE: cmdutil.Interruptible(c.run),
 	}
 	c.output.Add(cmd)
@@ -52,10 +52,6 @@ subdirectory of --raft_data_dir.`,
 type inspectCommand struct {
 	output terminal.OutputFlag
 	walDir string
-}
-
-func (c *inspectCommand) args(cmd *cobra.Command, args []string) error {
-	return cmdutil.ExactArgs("DIRECTORY")(cmd, args)
 }
 
 func (c *inspectCommand) run(cmd *cobra.Command, args []string) error {
