@@ -56,7 +56,6 @@ type Cluster struct {
 	Foreign bool
 	// Dismissed is set if the cluster's own state records the end of this membership: it has
 	// applied the member's removal, or stems from the recovery in which an operator gave it up.
-	// Releases up to 0.3.0 report only that the member is no longer listed.
 	// A tenant's member that was dropped before it received any data needs no such record, because
 	// it has nothing to lose.
 	// After LeftBehind, an operator must also have added a member at this address.

@@ -164,8 +164,7 @@ func (s *StatefulSet) Pods(ctx context.Context) (Pods, error) {
 }
 
 // HasRetainedVolume reports whether the first pod starts alone, although the volume claim of a
-// second exists. It returns false if the pod lacks the permission, as it does with the manifests of
-// releases up to 0.3.0.
+// second exists. It returns false if the pod lacks the permission.
 func (s *StatefulSet) HasRetainedVolume(ctx context.Context, pods Pods) (bool, error) {
 	if pods.Concurrent() != 1 || pods.claim == "" {
 		return false, nil

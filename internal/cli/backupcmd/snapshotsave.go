@@ -279,7 +279,7 @@ type snapshotSaver struct {
 	conn  *client.Client
 	stale bool
 	bar   *terminal.Progress
-	// listed has the names of the logical clusters, which the snapshots of release 0.3.0 lack.
+	// listed has the names of the logical clusters, for a snapshot that cannot be read back.
 	listed []string
 	// listErr is set if it is unknown whether there are logical clusters.
 	listErr error

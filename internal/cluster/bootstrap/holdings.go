@@ -19,7 +19,7 @@ type Holdings struct {
 }
 
 // Check returns an error unless the member may be replaced by a cluster with the given history,
-// which is nil for an older release. Data that can still be identified is replaced only with proof
+// which is nil if it has none. Data that can still be identified is replaced only with proof
 // that the cluster has it (invariant R65).
 func (h Holdings) Check(cluster *history.History) error {
 	identified := h.History != nil && h.History.ID() != 0

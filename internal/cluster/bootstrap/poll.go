@@ -29,14 +29,14 @@ type Poll struct {
 	// them has run before, so that an empty data directory there means lost data.
 	Members []group.MemberID `json:"members,omitempty"`
 	Started bool             `json:"started,omitempty"`
-	// History is the sender's history. It is nil for releases up to 0.2.0.
+	// History is the sender's history. It is nil if it has none yet.
 	History *history.History `json:"history,omitempty"`
 
 	// Instance is that of the RepairRequest to which Grant or Refusal responds.
 	Instance string `json:"instance,omitempty"`
 	Grant    *Grant `json:"grant,omitempty"`
 	Refusal  string `json:"refusal,omitempty"`
-	// NoQuorum is set with a Refusal that no quorum stands behind. Releases up to 0.3.0 omit it.
+	// NoQuorum is set with a Refusal that no quorum stands behind.
 	NoQuorum bool `json:"noQuorum,omitempty"`
 }
 

@@ -39,13 +39,12 @@ type Report struct {
 	Damage string `json:"damage,omitempty"`
 	// DiskBytes is the free space plus the member's own files, or 0 if unknown.
 	DiskBytes int64 `json:"diskBytes"`
-	// FreeBytes is the free space alone. Releases up to 0.4.0 do not report it.
+	// FreeBytes is the free space alone.
 	FreeBytes int64 `json:"freeBytes,omitempty"`
 	// BudgetBytes is the memory budget and MachineBytes the machine's memory. Each may be 0.
 	BudgetBytes  int64 `json:"budgetBytes"`
 	MachineBytes int64 `json:"machineBytes"`
-	// DiskIndex is set if the member moves keys that exceed its memory to disk. Releases up to
-	// 0.5.0 do not.
+	// DiskIndex is set if the member moves keys that exceed its memory to disk.
 	DiskIndex bool `json:"diskIndex,omitempty"`
 	// QuotaBytes is the quota that the member enforces. It is negative if there is none.
 	QuotaBytes int64 `json:"quotaBytes"`

@@ -32,11 +32,10 @@ const firstIndex group.Index = 1
 // firstTerm is the Raft term of the initial state, in etcd too.
 const firstTerm group.Term = 1
 
-// restoredMark separates Handshaker.initial from Handshaker.restored in the handshake. Releases up
-// to 0.3.0 ignore what follows it.
+// restoredMark separates Handshaker.initial from Handshaker.restored in the handshake.
 const restoredMark = " restored "
 
-// clustersMark precedes initialState.clusters in the handshake. Releases up to 0.5.0 ignore it.
+// clustersMark precedes initialState.clusters in the handshake.
 const clustersMark = " clusters "
 
 // initialState summarizes the data with which a member was bootstrapped.

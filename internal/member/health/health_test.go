@@ -290,23 +290,6 @@ func TestStatusCarriesTheObservations(t *testing.T) {
 	}
 }
 
-func TestStopWithALogicalClusterOfAnEarlierRelease(t *testing.T) {
-	root := healthyStore("", "abc")
-	for _, ready := range []bool{false, true} {
-		s := FromLogicalCluster(&clusterspb.LogicalCluster{
-			Machines: root.Machines, Members: []*clusterspb.LogicalMember{
-				{Id: 1, Machine: "a", Role: "leader", HasLeader: true, Ready: true},
-				{Id: 2, Machine: "b", Role: "follower", HasLeader: true, Ready: true},
-				{Id: 3, Machine: "c", Role: "follower", HasLeader: true, Ready: ready},
-			},
-		})
-		got := CanStop(Facts{root, []Store{s}}, root.Members[0])
-		if (got == nil) != ready || (len(s.Findings()) == 0) != ready {
-			t.Errorf("c is ready: %t; obstacles %v, findings %v", ready, got, s.Findings())
-		}
-	}
-}
-
 func TestMoveDoesNotHideAFault(t *testing.T) {
 	for at, want := range map[int]string{2: clusterspb.StateDegraded, 3: clusterspb.StateMoving} {
 		s, c := healthyStore("shop", "abc"), new(clusterspb.LogicalCluster)
@@ -472,18 +455,16 @@ func TestLateReportIsNotAMissingCopy(t *testing.T) {
 	}
 }
 
-func TestEarlierReleases(t *testing.T) {
+func TestFindingsFromTexts(t *testing.T) {
 	s := &pb.StatusResponse{Header: &pb.ResponseHeader{MemberId: 10}, Leader: 10, Errors: []string{
 		"--max-leases is reached: new leases are rejected", "memberID:11 alarm:NOSPACE ", "other",
 	}}
 	got := codesOf(FromStatus(s).Findings())
-	got = append(got, codesOf(FromLogicalCluster(&clusterspb.LogicalCluster{
-		Machines: []string{"a", "b"}, Members: []*clusterspb.LogicalMember{{
-			Id: 1, Machine: "a", HasLeader: true, Ready: true,
-			Problems: []string{"alarm CORRUPT", "archive: full"},
-		}},
+	got = append(got, codesOf(FromLogicalMember(&clusterspb.LogicalMember{
+		Id: 1, Machine: "a", HasLeader: true, Ready: true,
+		Problems: []string{"alarm CORRUPT", "archive: full"},
 	}).Findings())...)
-	want := []Code{LeasesExhausted, NoSpace, OtherError, Corrupt, CopyMissing, BackupFailing}
+	want := []Code{LeasesExhausted, NoSpace, OtherError, Corrupt}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

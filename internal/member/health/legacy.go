@@ -12,7 +12,7 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 )
 
-// etcd and Kvorum up to 0.3.0 send no Member. This file derives one from what they do send.
+// This file derives a Member from the texts of a status, where there is nothing else, as with etcd.
 
 // FromStatus describes the member that sent a status.
 func FromStatus(s *pb.StatusResponse) Member {
@@ -23,15 +23,8 @@ func FromStatus(s *pb.StatusResponse) Member {
 	m := Member{
 		ID: hex(id), Running: true, Learner: s.IsLearner, Leads: s.Leader == id,
 		HasLeader: s.Leader != 0, Version: memberspb.VersionOf(s),
-		Archive: optional(memberspb.ArchiveOf(s)), Witness: optional(memberspb.WitnessOf(s)),
-		Audited: optional(memberspb.AuditedOf(s)),
 	}
-	history, _ := memberspb.HistoryOf(s)
-	m.Conflicts = history.Conflicts
-	for _, peer := range memberspb.DisconnectedOf(s) {
-		m.Disconnected = append(m.Disconnected, hex(peer))
-	}
-	for _, text := range append(slices.Clone(s.Errors), memberspb.WarningOf(s)) {
+	for _, text := range s.Errors {
 		m.ObserveText(text)
 	}
 	return m
@@ -48,34 +41,6 @@ func FromLogicalMember(l *clusterspb.LogicalMember) Member {
 		m.ObserveText(text)
 	}
 	return m
-}
-
-// FromLogicalCluster describes a logical cluster that has not been deleted.
-func FromLogicalCluster(c *clusterspb.LogicalCluster) Store {
-	s := Store{
-		Name: c.GetSettings().GetName(), Machines: c.Machines,
-		Creating: c.State == clusterspb.StateCreating, Changing: c.State == clusterspb.StateMoving,
-	}
-	for _, m := range c.Members {
-		member := FromLogicalMember(m)
-		if m.Id == 0 {
-			member = Absent(m.Machine, CopyMissing, "its member is "+m.Role)
-			member.Stopped = true
-		}
-		s.Members = append(s.Members, member)
-	}
-	for _, name := range c.Machines {
-		if !s.any(func(m Member) bool { return m.Name == name }) {
-			s.Members = append(s.Members, Absent(name, CopyMissing, "the machine does not respond"))
-		}
-	}
-	stopped := rows[BackupStopped].texts[ClusterProblems]
-	for i, m := range s.Members {
-		if slices.Contains(c.Problems, m.Name+": "+stopped) {
-			s.Members[i].Observe(Observation{Code: BackupStopped})
-		}
-	}
-	return s
 }
 
 // ObserveText adds the observation that a text of an Output stands for. It ignores "".
@@ -125,10 +90,3 @@ func Alarm(member uint64, kind string) Observation {
 }
 
 func hex(id uint64) string { return strconv.FormatUint(id, 16) }
-
-func optional[T any](value T, ok bool) *T {
-	if !ok {
-		return nil
-	}
-	return &value
-}

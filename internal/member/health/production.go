@@ -127,8 +127,7 @@ type Review struct {
 	Observed []Observation `json:",omitempty"`
 	// Settings is like Member.Safeguards, for flags that only the checklist compares among voters.
 	Settings map[string]string `json:",omitempty"`
-	// Accepted is empty in the reviews of releases up to 0.5.0.
-	Accepted Accepted `json:",omitzero"`
+	Accepted Accepted          `json:",omitzero"`
 }
 
 // CheckProduction returns the findings of Assess and of the checklist. reviews is indexed by member

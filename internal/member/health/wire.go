@@ -8,7 +8,7 @@ import (
 )
 
 // RequestKey is the gRPC metadata with which a Status request asks for an Extension. Its value is a
-// Request. etcd and earlier releases ignore it.
+// Request. etcd ignores it.
 const RequestKey = "kvorum-health"
 
 // Request selects the field of an Extension.
@@ -25,7 +25,7 @@ const (
 )
 
 // RequestPreflight, followed by a member ID, runs that member's startup checks. Extension.Member
-// then has only the failures. It is nil if a member's release lacks the checks.
+// then has only the failures. It is nil for etcd and for a logical cluster.
 const RequestPreflight Request = "preflight:"
 
 // RequestBackupCheck is like RequestPreflight, but tests the member's access to the backup. It

@@ -24,7 +24,7 @@ import (
 
 const (
 	// SnapshotClusterKey is the gRPC metadata that makes the root's Snapshot RPC return a logical
-	// cluster. Its value is the ID in hexadecimal. An older release ignores it, so the client must
+	// cluster. Its value is the ID in hexadecimal. etcd ignores it, so the client must
 	// check the cluster ID in the header of the first response.
 	SnapshotClusterKey = "kvorum-cluster"
 	// SnapshotStaleKey is the metadata that accepts a copy which no quorum has confirmed.

@@ -23,7 +23,7 @@ import (
 // database has failed cannot authenticate a client.
 //
 // The header of the response has the member's ID if it was repaired, and 0 if it needed no repair.
-// An older release ignores the metadata, and returns no header.
+// etcd ignores the metadata, and defragments instead.
 const RepairKey = "kvorum-repair"
 
 const repairMethod = "Repair"

@@ -34,8 +34,8 @@ func (s *Service) peerRedirect(ctx context.Context, _ *emptypb.Empty) (*emptypb.
 	return new(emptypb.Empty), nil
 }
 
-// redirectClients implements membership.Manager.BeforeRemoval. A member that does not respond, or
-// runs a release without the method, is removed all the same.
+// redirectClients implements membership.Manager.BeforeRemoval. A member that does not respond is
+// removed all the same.
 func (s *Service) redirectClients(ctx context.Context, id group.MemberID) {
 	if s.Local.Leadership().Leader == 0 || id != s.Local.ID() &&
 		s.Local.ConnectedSince(id).IsZero() {

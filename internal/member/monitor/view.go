@@ -58,11 +58,10 @@ type MemberView struct {
 	AutoPromote bool   `json:"auto_promote,omitempty"`
 	Replaces    string `json:"replaces,omitempty"`
 
-	// Version is the member's etcd API version. Kvorum is its release, or "" for releases that do
-	// not report one.
+	// Version is the member's etcd API version. Kvorum is its release, if that is known.
 	Version string `json:"version,omitempty"`
 	Kvorum  string `json:"kvorum_version,omitempty"`
-	// Features is zero for releases that have no feature level.
+	// Features is zero if the member did not respond.
 	Features memberspb.Features `json:"features,omitzero"`
 	// LeaderPriority is the member's --leader-priority.
 	LeaderPriority uint32 `json:"leader_priority,omitempty"`
@@ -83,7 +82,7 @@ type MemberView struct {
 	Archive *ArchiveView `json:"archive,omitempty"`
 	// Witness is this member's view of the witness, or nil if there is none.
 	Witness *memberspb.Witness `json:"witness,omitempty"`
-	// Audited is nil for releases that do not report whether they write an audit log.
+	// Audited reports whether the member writes an audit log, or is nil if that is unknown.
 	Audited *bool `json:"audit_log,omitempty"`
 	// Rejecting is the reason why this member rejects writes without an alarm, or "".
 	Rejecting string `json:"rejecting,omitempty"`

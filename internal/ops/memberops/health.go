@@ -19,7 +19,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
@@ -326,8 +325,7 @@ func (s *survey) relay(reached []*visit) (facts health.Facts) {
 	// A member that has not caught up may not know all logical clusters.
 	var from *visit
 	for _, v := range reached {
-		if v.facts.Version != "" && (from == nil || v.facts.Confirmed && !from.facts.Confirmed ||
-			v.facts.Confirmed == from.facts.Confirmed && v.extended() && !from.extended()) {
+		if v.facts.Version != "" && (from == nil || v.facts.Confirmed && !from.facts.Confirmed) {
 			from = v
 		}
 	}
@@ -341,7 +339,7 @@ func (s *survey) relay(reached []*visit) (facts health.Facts) {
 		request = health.RequestStop
 	}
 	facts, err := from.gather(ctx, request)
-	if err != nil && status.Code(errhint.Status(err)) != codes.Unimplemented {
+	if err != nil {
 		o := health.Observation{Code: health.Incomplete, Detail: textutil.OneLine(err.Error())}
 		if IsDenied(err) {
 			o.Severity = health.Warning
@@ -359,20 +357,14 @@ func IsDenied(err error) bool {
 }
 
 func (v *visit) gather(ctx context.Context, what health.Request) (facts health.Facts, err error) {
-	if v.extended() {
-		resp, err := v.request(ctx, what)
-		if err != nil {
-			return facts, err
-		}
-		if all := health.Attached(resp).Facts; all != nil {
-			return *all, nil
-		}
+	resp, err := v.request(ctx, what)
+	if err != nil {
+		return facts, err
 	}
-	list, err := v.conn.ClusterList(ctx, new(clusterspb.ClusterListRequest))
-	for _, c := range list.GetClusters() {
-		facts.Logical = append(facts.Logical, health.FromLogicalCluster(c))
+	if all := health.Attached(resp).Facts; all != nil {
+		return *all, nil
 	}
-	return facts, err
+	return facts, fmt.Errorf("release %s reports no facts: upgrade the cluster", v.facts.Version)
 }
 
 // addDetails adds what takes further requests to the members that were reached.
@@ -384,11 +376,6 @@ func (s *survey) addDetails(r *Assessment, reached []*visit) {
 		row := &r.Rows[slices.IndexFunc(r.Rows, func(s Status) bool { return s.ID == v.facts.ID })]
 		if row.Features != nil && row.Features.Level > 0 {
 			row.FullQuotas = fullQuotas(ctx, v.conn)
-		}
-		for _, t := range row.SnapshotTransfers { // an earlier release does not report it itself
-			if to := r.Facts.Root.Member(t.To); to != nil && to.ReadError != "" {
-				to.Receiving = true
-			}
 		}
 		if !s.Bundle || !v.extended() || r.Bundle[row.ID] != nil {
 			continue

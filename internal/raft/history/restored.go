@@ -28,7 +28,7 @@ func (t *Tracker) Survey(config group.Configuration) (s Survey) {
 		case id == t.cfg.Self:
 		case p == nil || p.heard == 0:
 			s.Silent = id
-		case p.last == (Point{}): // it has no data, another history or an older release
+		case p.last == (Point{}): // it has no data, or another history
 		case p.last.Before(newest):
 			s.Lagging = s.Lagging || config.IsVoter(id)
 		case p.committed == newest && (s.Source == 0 || p.heard > t.peers[s.Source].heard):
@@ -39,14 +39,12 @@ func (t *Tracker) Survey(config group.Configuration) (s Survey) {
 }
 
 // IsBackfill reports whether m is an append or a snapshot from a member that is not the leader.
-// Raft never sets Reject in these messages. They are sent only on request, and so never to a
-// release that would take their sender for a leader.
+// Raft never sets Reject in these messages. They are sent only on request.
 func IsBackfill(m *raftpb.Message) bool {
 	return m.GetReject() && (m.GetType() == raftpb.MsgApp || m.GetType() == raftpb.MsgSnap)
 }
 
-// BackfillRequest returns a request for the committed entries above an index. To releases up to
-// 0.3.0, it is a hello.
+// BackfillRequest returns a request for the committed entries above an index.
 func BackfillRequest(from, to group.MemberID, term group.Term, above group.Index) *raftpb.Message {
 	return &raftpb.Message{
 		Type: hello.Enum(), From: new(uint64(from)), To: new(uint64(to)), Term: new(uint64(term)),
