@@ -132,7 +132,7 @@ func (s *Server) newIntegrity(damage *integrity.Notifier) *integrity.Monitor {
 		},
 		Notifier:      damage,
 		ScrubInterval: s.cfg.Tuning.CorruptCheckTime, ElectionTimeout: s.cfg.ElectionTimeout(),
-		Service: integrity.Service, Logger: s.cfg.Logger, Unrepairable: s.cfg.Unrepairable,
+		Logger: s.cfg.Logger, Unrepairable: s.cfg.Unrepairable,
 	}, integrity.Member{
 		Local: s.Local, Store: s.store,
 		RecheckWatches: s.Watches.Recheck,
@@ -143,10 +143,9 @@ func (s *Server) newIntegrity(damage *integrity.Notifier) *integrity.Monitor {
 
 func (s *Server) newPreference() *members.PreferenceAgent {
 	return &members.PreferenceAgent{
-		Member: s.Local, Replica: s.Local, Service: peerrpc.MemberService,
-		ShortOfMemory: s.Admission.IsShortOfMemory, SyncTime: s.Monitor.Meter.SyncTime,
-		Priority: s.cfg.LeaderPriority, ElectionTimeout: s.cfg.ElectionTimeout(),
-		ShortOfDisk: s.Disk.IsShort, Damage: s.Integrity.Damage, Logger: s.cfg.Logger,
+		Local: s.Local, Priority: s.cfg.LeaderPriority, SyncTime: s.Monitor.Meter.SyncTime,
+		ShortOfMemory: s.Admission.IsShortOfMemory, ShortOfDisk: s.Disk.IsShort,
+		Damage:            s.Integrity.Damage,
 		LosesLargePackets: s.Monitor.Meter.Network.LosesLargePackets,
 	}
 }

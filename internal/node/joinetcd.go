@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/feature/migration/etcdpeer"
+	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
@@ -38,10 +39,10 @@ func (e joiner) usesEtcdProtocol(
 	ctx context.Context, cluster *bootstrap.Cluster,
 ) (etcd bool, err error) {
 	var urls []string
-	var members []etcdpeer.Member
+	var members []etcdsnap.Member
 	for _, m := range cluster.Members {
 		if !m.IsAt(e.ownURLs()) {
-			urls, members = append(urls, m.PeerURLs...), append(members, etcdpeer.Member{
+			urls, members = append(urls, m.PeerURLs...), append(members, etcdsnap.Member{
 				ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs,
 				IsLearner: m.IsLearner,
 			})

@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/members"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
 const (
@@ -93,7 +94,7 @@ func (h *handler) serveAction(do action, maxBytes func() int64) http.Handler {
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_ = encode(w, out)
+		_ = terminal.PrintJSON(w, out)
 	})
 }
 

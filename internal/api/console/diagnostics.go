@@ -10,6 +10,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/member/traffic"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -123,7 +124,7 @@ func (h *handler) serveMember(w http.ResponseWriter, r *http.Request) {
 		out.Works[i].Error = h.withhold(out.Works[i].Error)
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = encode(w, out)
+	_ = terminal.PrintJSON(w, out)
 }
 
 func (out *memberDiagnostics) read(notes *diagnostics.Recorder) {
@@ -243,7 +244,7 @@ func (h *handler) serveArchive(w http.ResponseWriter, r *http.Request) {
 	found.URL, found.Sealed = h.cfg.ArchiveURL, h.cfg.ArchiveSealed
 	found.Place, found.Error = h.withhold(found.Place), h.withhold(found.Error)
 	w.Header().Set("Content-Type", "application/json")
-	_ = encode(w, found)
+	_ = terminal.PrintJSON(w, found)
 }
 
 // withhold replaces a text that could show the machine's paths to a tenant.

@@ -2,8 +2,6 @@ package console
 
 import (
 	"context"
-	"encoding/json"
-	"io"
 	"log/slog"
 	"net/http"
 	"time"
@@ -16,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -187,7 +186,7 @@ func (h *handler) serveSettings(w http.ResponseWriter, r *http.Request) {
 		s.User = caller.CommonName
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = encode(w, s)
+	_ = terminal.PrintJSON(w, s)
 }
 
 func (h *handler) serveCluster(w http.ResponseWriter, r *http.Request) {
@@ -200,7 +199,7 @@ func (h *handler) serveCluster(w http.ResponseWriter, r *http.Request) {
 		return // the client has disconnected
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = encode(w, view)
+	_ = terminal.PrintJSON(w, view)
 }
 
 func (h *handler) serveEvents(w http.ResponseWriter, r *http.Request) {
@@ -280,12 +279,5 @@ func (h *handler) summary(q *query) (any, error) {
 func fail(w http.ResponseWriter, status int, code, message string) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_ = encode(w, map[string]string{"error": code, "message": message})
-}
-
-// encode writes v as JSON and a newline, without escaping < and >.
-func encode(w io.Writer, v any) error {
-	e := json.NewEncoder(w)
-	e.SetEscapeHTML(false)
-	return e.Encode(v)
+	_ = terminal.PrintJSON(w, map[string]string{"error": code, "message": message})
 }

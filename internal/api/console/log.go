@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/leases"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -68,7 +69,7 @@ func (h *handler) serveEntries(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = encode(w, out)
+	_ = terminal.PrintJSON(w, out)
 }
 
 func describe(e *raftpb.Entry) entry {

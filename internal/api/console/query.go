@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/api/rest"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
 // query parses the query parameters of a request. Keys are passed as percent-encoded bytes.
@@ -81,7 +82,7 @@ func jsonHandler(serve func(*query) (any, error)) http.Handler {
 			rest.Fail(w, err)
 		default:
 			w.Header().Set("Content-Type", "application/json")
-			_ = encode(w, out)
+			_ = terminal.PrintJSON(w, out)
 		}
 	}))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/kvorum/kvorum/internal/api/rest"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/member/access"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
 const (
@@ -32,7 +33,7 @@ func (h *handler) serveSignIn(w http.ResponseWriter, r *http.Request, req sessio
 	case err != nil:
 		rest.Fail(w, err)
 	default:
-		_ = encode(w, map[string]string{"token": token})
+		_ = terminal.PrintJSON(w, map[string]string{"token": token})
 	}
 }
 
@@ -46,7 +47,7 @@ func (h *handler) serveSignOut(w http.ResponseWriter, r *http.Request, req sessi
 	case err != nil:
 		rest.Fail(w, err)
 	default:
-		_ = encode(w, struct{}{})
+		_ = terminal.PrintJSON(w, struct{}{})
 	}
 }
 

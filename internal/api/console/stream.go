@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/member/admission"
 	"github.com/kvorum/kvorum/internal/member/monitor"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
 const (
@@ -146,7 +147,7 @@ func (s *sender) event(kind string, data any) error {
 		if _, err := fmt.Fprintf(s.w, "id: %d\nevent: %s\ndata: ", s.count, kind); err != nil {
 			return err
 		}
-		if err := encode(s.w, data); err != nil {
+		if err := terminal.PrintJSON(s.w, data); err != nil {
 			return err
 		}
 		_, err := io.WriteString(s.w, "\n")

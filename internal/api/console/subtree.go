@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/rest"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
 const (
@@ -69,7 +70,7 @@ func (h *handler) subtreeHandler(serve func(*http.Request) (any, error)) http.Ha
 		default:
 			w.Header().Set("Content-Type", "application/json")
 			w.Header().Set("Cache-Control", "no-store")
-			_ = encode(w, out)
+			_ = terminal.PrintJSON(w, out)
 		}
 	}))
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
 func TestEmptyValuesAreRejected(t *testing.T) {
@@ -49,7 +51,7 @@ func TestEmptyValuesAreRejected(t *testing.T) {
 
 func TestLeaseIDIsAString(t *testing.T) {
 	var text strings.Builder
-	err := encodeJSON(&text, itemOf(&mvccpb.KeyValue{Lease: 714462384273835555}))
+	err := terminal.PrintJSON(&text, itemOf(&mvccpb.KeyValue{Lease: 714462384273835555}))
 	const want = `"lease":714462384273835555,"lease_id":"9ea47c0cc054623"`
 	if err != nil || !strings.Contains(text.String(), want) {
 		t.Errorf("got %s, %v; want %s", text.String(), err, want)

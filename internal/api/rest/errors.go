@@ -2,10 +2,8 @@ package rest
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 
@@ -20,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/space"
 	"github.com/kvorum/kvorum/internal/raft/engine"
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -413,13 +412,5 @@ func writeError(w http.ResponseWriter, f *apiError) {
 		h.Set("WWW-Authenticate", `Basic realm="kvorum"`)
 	}
 	w.WriteHeader(f.status)
-	_ = encodeJSON(w, map[string]string{"error": f.code, "message": f.message})
-}
-
-// encodeJSON writes v and a newline. It does not escape < and >, because the output is not meant to
-// be embedded in HTML.
-func encodeJSON(w io.Writer, v any) error {
-	e := json.NewEncoder(w)
-	e.SetEscapeHTML(false)
-	return e.Encode(v)
+	_ = terminal.PrintJSON(w, map[string]string{"error": f.code, "message": f.message})
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/member/admission"
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
 const (
@@ -369,7 +370,7 @@ func (c *call) setRevision(rev int64) {
 
 func (c *call) writeJSON(v any) error {
 	c.Header().Set("Content-Type", "application/json")
-	_ = encodeJSON(c, v) // fails only if the client has disconnected
+	_ = terminal.PrintJSON(c, v) // fails only if the client has disconnected
 	return nil
 }
 

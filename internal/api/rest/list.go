@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
 const (
@@ -113,14 +114,14 @@ func (c *call) writeList(out listing, page *pb.RangeResponse, pages *pager) erro
 	if c.json {
 		// Write the start of the object. The items are appended one at a time.
 		out.Items = []item{}
-		_ = encodeJSON(&b, out)
+		_ = terminal.PrintJSON(&b, out)
 		b.Truncate(b.Len() - len("]}\n"))
 	}
 	for {
 		for _, kv := range page.Kvs {
 			if c.json {
 				b.WriteString(separator)
-				_ = encodeJSON(&b, itemOf(kv))
+				_ = terminal.PrintJSON(&b, itemOf(kv))
 				b.Truncate(b.Len() - len("\n"))
 				separator = ","
 			} else {

@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/member/admission"
+	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
 // Watch limits.
@@ -238,7 +239,7 @@ func (w *watcher) send(id, kind string, data any) error {
 	if _, err := fmt.Fprintf(w, "event: %s\ndata: ", kind); err != nil {
 		return err
 	}
-	if err := encodeJSON(w, data); err != nil {
+	if err := terminal.PrintJSON(w, data); err != nil {
 		return err
 	}
 	_, err := io.WriteString(w, "\n")

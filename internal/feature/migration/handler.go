@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/migration/etcdpeer"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -161,9 +162,9 @@ func (m *Migrator) servePromotion(ctx context.Context, r *http.Request) ([]byte,
 	if err != nil {
 		return nil, err
 	}
-	var members []etcdpeer.Member
+	var members []etcdsnap.Member
 	for _, row := range resp.Members {
-		members = append(members, etcdpeer.Member{
+		members = append(members, etcdsnap.Member{
 			ID: row.ID, Name: row.Name, PeerURLs: row.PeerURLs, ClientURLs: row.ClientURLs,
 			IsLearner: row.IsLearner,
 		})

@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/feature/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/feature/migration/etcdpeer"
+	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 )
@@ -44,16 +45,16 @@ type Preflight struct {
 }
 
 // CheckJoin checks a member without data. others are the other members of the cluster.
-func (s Preflight) CheckJoin(ctx context.Context, others []etcdpeer.Member) error {
+func (s Preflight) CheckJoin(ctx context.Context, others []etcdsnap.Member) error {
 	return s.enforce(s.query(ctx, others))
 }
 
 // CheckDirectory checks a member that replaces etcd. It implements Target.Preflight.
 func (s Preflight) CheckDirectory(from *etcddir.Directory) error {
-	var others []etcdpeer.Member
+	var others []etcdsnap.Member
 	for _, m := range from.Members {
 		if m.ID != from.Log.Member {
-			others = append(others, etcdpeer.Member{
+			others = append(others, etcdsnap.Member{
 				ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs,
 				IsLearner: m.IsLearner,
 			})
@@ -117,7 +118,7 @@ func (s Preflight) disk(databaseBytes int64) Fact[Disk] {
 }
 
 // query returns the facts that the other members report.
-func (s Preflight) query(ctx context.Context, others []etcdpeer.Member) Facts {
+func (s Preflight) query(ctx context.Context, others []etcdsnap.Member) Facts {
 	client := etcdpeer.NewClient(s.PeerTLS, s.PeerDialer)
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
@@ -168,7 +169,7 @@ type report struct {
 	databaseBytes int64
 }
 
-func (r *report) query(ctx context.Context, client *etcdpeer.Client, m etcdpeer.Member) {
+func (r *report) query(ctx context.Context, client *etcdpeer.Client, m etcdsnap.Member) {
 	r.CheckedMember = CheckedMember{
 		Name: cmp.Or(m.Name, fmt.Sprintf("%x", m.ID)), Learner: m.IsLearner,
 		Runs: memberspb.RunsUnknown,

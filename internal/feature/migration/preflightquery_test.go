@@ -19,6 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/migration/etcdpeer"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 )
 
 func init() { queryTimeout = time.Minute } // all peers in these tests respond or refuse at once
@@ -81,7 +82,7 @@ func TestJoiningMemberIsBlocked(t *testing.T) {
 	join := func(other fakePeer) error {
 		a, b := serve(t, good), serve(t, other)
 		err := start.CheckJoin(t.Context(),
-			[]etcdpeer.Member{{PeerURLs: a, ClientURLs: a}, {PeerURLs: b, ClientURLs: b}})
+			[]etcdsnap.Member{{PeerURLs: a, ClientURLs: a}, {PeerURLs: b, ClientURLs: b}})
 		if err != nil && !errors.Is(err, ErrBlocked) {
 			t.Errorf("%+v: %v", other, err)
 		}

@@ -5,6 +5,8 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // RequestKey is the gRPC metadata with which a Status request asks for an Extension. Its value is a
@@ -54,24 +56,13 @@ func Attach(to proto.Message, e Extension) {
 	if err != nil {
 		return // only for times beyond the year 9999
 	}
-	b := protowire.AppendTag(to.ProtoReflect().GetUnknown(), extensionField, protowire.BytesType)
-	to.ProtoReflect().SetUnknown(protowire.AppendBytes(b, text))
+	wire.AddUnknown(to, extensionField, text)
 }
 
 // Attached returns what Attach has added, or the zero value.
-func Attached(to proto.Message) Extension {
-	for b := to.ProtoReflect().GetUnknown(); ; {
-		number, kind, n := protowire.ConsumeField(b)
-		if n < 0 {
-			return Extension{}
-		}
-		if number == extensionField && kind == protowire.BytesType {
-			_, _, tag := protowire.ConsumeTag(b)
-			text, _ := protowire.ConsumeBytes(b[tag:])
-			if e := new(Extension); json.Unmarshal(text, e) == nil {
-				return *e
-			}
-		}
-		b = b[n:]
+func Attached(to proto.Message) (e Extension) {
+	if json.Unmarshal(wire.Unknown(to, extensionField), &e) != nil {
+		return Extension{}
 	}
+	return e
 }

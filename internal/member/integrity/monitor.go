@@ -40,7 +40,6 @@ type Local interface {
 	// Replica returns nil while the member follows an etcd leader.
 	Replica() *replica.Member
 	Conn(id group.MemberID) (grpc.ClientConnInterface, error)
-	Fail(reason error)
 }
 
 // Store is the part of store.Store that a Monitor uses.
@@ -67,10 +66,8 @@ type Config struct {
 	// ScrubInterval, if positive, shortens the interval between scrubs.
 	ScrubInterval   time.Duration
 	ElectionTimeout time.Duration
-	// Service is the name of the peer RPC service that has the methods of this package.
-	Service  string
-	Notifier *Notifier
-	Logger   *slog.Logger
+	Notifier        *Notifier
+	Logger          *slog.Logger
 }
 
 // Monitor watches the files of one member. Its methods are safe for concurrent use.

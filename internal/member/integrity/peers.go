@@ -101,7 +101,7 @@ func (m *Monitor) conditionOf(ctx context.Context, id group.MemberID) condition 
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.ElectionTimeout)
 	defer cancel()
 	var resp wrapperspb.UInt32Value
-	err = conn.Invoke(ctx, "/"+m.cfg.Service+"/"+ConditionMethod, new(emptypb.Empty), &resp)
+	err = conn.Invoke(ctx, "/"+Service+"/"+ConditionMethod, new(emptypb.Empty), &resp)
 	if err != nil {
 		return unusable
 	}
@@ -193,7 +193,7 @@ func (m *Monitor) fetch(ctx context.Context, from store.Member) error {
 	}}
 	defer r.stalled.Stop()
 	r.stream, err = conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true},
-		"/"+m.cfg.Service+"/"+DatabaseMethod)
+		"/"+Service+"/"+DatabaseMethod)
 	if err != nil {
 		return err
 	}

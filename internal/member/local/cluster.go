@@ -90,6 +90,15 @@ func (l *Member) IsLearner() bool {
 // Connected reports whether a peer is reachable.
 func (l *Member) Connected(id group.MemberID) bool { return l.Transport.PeerStatus(id).Active() }
 
+// Invoke calls a unary method on the peer port of a member.
+func (l *Member) Invoke(ctx context.Context, id group.MemberID, path string, req, resp any) error {
+	conn, err := l.Conn(id)
+	if err != nil {
+		return err
+	}
+	return conn.Invoke(ctx, path, req, resp)
+}
+
 // ConnectedSince returns when the connection to a peer was established, or the zero time.
 func (l *Member) ConnectedSince(id group.MemberID) time.Time {
 	return l.Transport.PeerStatus(id).Since

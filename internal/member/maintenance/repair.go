@@ -5,7 +5,6 @@ import (
 	"strconv"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
@@ -48,11 +47,8 @@ func (s *Service) repairMember(
 	case target.ID == s.Local.ID():
 		repaired, err = s.peerRepair(ctx, nil)
 	default:
-		var conn grpc.ClientConnInterface
-		if conn, err = s.Local.Conn(target.ID); err == nil {
-			err = conn.Invoke(ctx, "/"+integrity.Service+"/"+repairMethod, new(emptypb.Empty),
-				repaired)
-		}
+		err = s.Local.Invoke(ctx, target.ID, "/"+integrity.Service+"/"+repairMethod,
+			new(emptypb.Empty), repaired)
 	}
 	if err != nil { // another endpoint would have the same result
 		return nil, status.Error(codes.FailedPrecondition, status.Convert(err).Message())

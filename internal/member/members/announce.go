@@ -58,10 +58,7 @@ func (s *Service) announceOnce(ctx context.Context, req *pb.MemberUpdateRequest)
 		if m.ID == s.Local.ID() {
 			continue
 		}
-		conn, err := s.Local.Conn(m.ID)
-		if err == nil {
-			err = conn.Invoke(ctx, "/"+integrity.Service+"/Moved", req, &emptypb.Empty{})
-		}
+		err := s.Local.Invoke(ctx, m.ID, "/"+integrity.Service+"/Moved", req, &emptypb.Empty{})
 		if err == nil {
 			return nil
 		}

@@ -77,13 +77,7 @@ func (s *Service) RequestLeader(ctx context.Context, to group.MemberID) (err err
 		return nil
 	}
 	s.Local.Logger.Info("leadership transfer starting", "transferee-member-id", to.String())
-	ctx, cancel := context.WithTimeout(ctx, s.Local.RequestTimeout())
-	defer cancel()
-	err = s.Local.TransferLeadership(ctx, to)
-	if err != nil && ctx.Err() != nil {
-		err = fmt.Errorf("%w: %w", ErrTransferTimeout, err)
-	}
-	return err
+	return s.transferTo(ctx, to)
 }
 
 // TransferLeadership transfers leadership to a voter, or to the most up-to-date voter if to is 0,
@@ -101,9 +95,13 @@ func (s *Service) TransferLeadership(ctx context.Context, to group.MemberID) (er
 		(!known || target.IsLearner || to == s.Local.ID()) {
 		return ErrBadTransferee
 	}
+	return s.transferTo(ctx, to)
+}
+
+func (s *Service) transferTo(ctx context.Context, to group.MemberID) error {
 	ctx, cancel := context.WithTimeout(ctx, s.Local.RequestTimeout())
 	defer cancel()
-	err = s.Local.TransferLeadership(ctx, to)
+	err := s.Local.TransferLeadership(ctx, to)
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("%w: %w", ErrTransferTimeout, err)
 	}

@@ -47,8 +47,6 @@ func (s *Service) redirectClients(ctx context.Context, id group.MemberID) {
 		_, _ = s.peerRedirect(ctx, nil)
 		return
 	}
-	if conn, err := s.Local.Conn(id); err == nil {
-		_ = conn.Invoke(ctx, "/"+peerrpc.MemberService+"/"+redirectMethod, new(emptypb.Empty),
-			new(emptypb.Empty))
-	}
+	_ = s.Local.Invoke(ctx, id, "/"+peerrpc.MemberService+"/"+redirectMethod, new(emptypb.Empty),
+		new(emptypb.Empty))
 }

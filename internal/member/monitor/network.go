@@ -153,14 +153,10 @@ func (n *Network) sample(ctx context.Context, m store.Member, peer *peerState) {
 }
 
 func (n *Network) ping(ctx context.Context, id group.MemberID) (took time.Duration, ok bool) {
-	conn, err := n.Local.Conn(id)
-	if err != nil {
-		return 0, false
-	}
 	ctx, cancel := context.WithTimeout(ctx, pingInterval)
 	defer cancel()
 	began := time.Now()
-	if conn.Invoke(ctx, "/"+pingService+"/Ping", &emptypb.Empty{}, &emptypb.Empty{}) != nil {
+	if n.Local.Invoke(ctx, id, "/"+pingService+"/Ping", &emptypb.Empty{}, &emptypb.Empty{}) != nil {
 		return 0, false
 	}
 	took = time.Since(began)

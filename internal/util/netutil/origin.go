@@ -1,6 +1,7 @@
 package netutil
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"net/url"
@@ -51,18 +52,12 @@ func validHost(host string) bool {
 // ParseOrigins reads a comma-separated list of origins, which may include AnyOrigin.
 func ParseOrigins(text string) ([]string, error) {
 	var origins []string
-	for entry := range strings.SplitSeq(text, ",") {
-		switch entry = strings.TrimSpace(entry); entry {
-		case "":
-		case AnyOrigin:
-			origins = append(origins, AnyOrigin)
-		default:
-			origin, err := ParseOrigin(entry)
-			if err != nil {
-				return nil, err
-			}
-			origins = append(origins, origin)
+	for _, entry := range SplitAddress(text) {
+		origin, err := ParseOrigin(entry)
+		if err != nil && entry != AnyOrigin {
+			return nil, err
 		}
+		origins = append(origins, cmp.Or(origin, AnyOrigin))
 	}
 	return origins, nil
 }

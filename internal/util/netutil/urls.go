@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -74,17 +75,8 @@ func checkHostURL(u *url.URL, text string) error {
 
 // validPort accepts only numeric ports, because service names depend on the machine.
 func validPort(text string) bool {
-	if text == "" || len(text) > 5 {
-		return false
-	}
-	n := 0
-	for _, c := range []byte(text) {
-		if c < '0' || c > '9' {
-			return false
-		}
-		n = 10*n + int(c-'0')
-	}
-	return n <= 65535
+	_, err := strconv.ParseUint(text, 10, 16)
+	return err == nil && len(text) <= len("65535")
 }
 
 // URLStrings converts URLs to strings. The result is never nil, so that logs and JSON show an empty

@@ -13,7 +13,8 @@ import (
 	"golang.org/x/term"
 )
 
-// PrintJSON prints v as one line of JSON.
+// PrintJSON prints v as one line of JSON. It does not escape < and >, because the output is not
+// meant to be embedded in HTML.
 func PrintJSON(out io.Writer, v any) error {
 	encoder := json.NewEncoder(out)
 	encoder.SetEscapeHTML(false)

@@ -200,7 +200,7 @@ var mutants = []*mutant{
 	{
 		name: "kept-tail", rule: "R5",
 		bug: "overwriting an entry leaves the following entries in the log", seeds: 1000,
-		log: func(m *member, l core.Log) core.Log { return keptTailLog{l, m} },
+		log: func(_ *member, l core.Log) core.Log { return keptTailLog{l} },
 	},
 	{
 		name: "reused-boot", rule: "R22", bug: "the boot number does not increase on restart",
@@ -511,10 +511,7 @@ func (l votelessLog) Append(batches ...raftlog.Batch) error {
 }
 
 // keptTailLog appends the truncated suffix again after the entries that replaced it.
-type keptTailLog struct {
-	core.Log
-	m *member
-}
+type keptTailLog struct{ core.Log }
 
 func (l keptTailLog) Append(batches ...raftlog.Batch) error {
 	last, _ := l.LastIndex()

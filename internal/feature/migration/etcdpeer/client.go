@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
@@ -50,15 +51,6 @@ const (
 	socketSuffix = ".unix-socket.invalid"
 )
 
-// Member is an element of the member list.
-type Member struct {
-	ID         uint64   `json:"id"`
-	PeerURLs   []string `json:"peerURLs"`
-	IsLearner  bool     `json:"isLearner,omitempty"`
-	Name       string   `json:"name,omitempty"`
-	ClientURLs []string `json:"clientURLs,omitempty"`
-}
-
 // Client sends requests to peer URLs. It does not retry, and the caller's context sets the timeout.
 // It is safe for concurrent use.
 type Client struct {
@@ -87,7 +79,7 @@ func NewClient(config func() *tls.Config, dialer net.Dialer) *Client {
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
 // Members returns the cluster ID and the members that a peer reports.
-func (c *Client) Members(ctx context.Context, peerURL string) (uint64, []Member, error) {
+func (c *Client) Members(ctx context.Context, peerURL string) (uint64, []etcdsnap.Member, error) {
 	r, err := c.get(ctx, peerURL, membersPath)
 	if err != nil {
 		return 0, nil, err
@@ -107,7 +99,7 @@ func (c *Client) Members(ctx context.Context, peerURL string) (uint64, []Member,
 // is the caller's authentication token, or empty.
 func (c *Client) PromoteMember(
 	ctx context.Context, peerURL string, id uint64, token string,
-) ([]Member, error) {
+) ([]etcdsnap.Member, error) {
 	req, err := newRequest(ctx, http.MethodPost, peerURL,
 		promotePath+strconv.FormatUint(id, 10), nil)
 	if err != nil {
@@ -210,7 +202,7 @@ func (r *response) unexpected() error {
 		bytes.TrimSpace(r.body))
 }
 
-func (r *response) members() (members []Member, err error) {
+func (r *response) members() (members []etcdsnap.Member, err error) {
 	if r.status != http.StatusOK || json.Unmarshal(r.body, &members) != nil || len(members) == 0 {
 		return nil, r.unexpected()
 	}

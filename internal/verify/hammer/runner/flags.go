@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/hammer"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/verify/hammer/workload"
 )
 
@@ -121,22 +122,11 @@ func (f *Flags) reproCommand(seed uint64, args ...string) string {
 	parts := []string{f.cmd.CommandPath()}
 	f.cmd.Flags().Visit(func(flag *pflag.Flag) {
 		if flag.Name != "seed" && !secrets[flag.Name] {
-			parts = append(parts, "--"+flag.Name+"="+quote(flag.Value.String()))
+			parts = append(parts, "--"+flag.Name+"="+textutil.ShellWord(flag.Value.String()))
 		}
 	})
 	for _, arg := range args {
-		parts = append(parts, quote(arg))
+		parts = append(parts, textutil.ShellWord(arg))
 	}
 	return strings.Join(append(parts, fmt.Sprintf("--seed=%d", seed)), " ")
-}
-
-// plainLetters are the characters that need no quoting in any shell.
-const plainLetters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_=+.,:/@%"
-
-// quote quotes text as one shell word.
-func quote(text string) string {
-	if text != "" && strings.Trim(text, plainLetters) == "" {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/util/terminal"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/verify/hammer/workload"
 )
@@ -232,10 +233,11 @@ var tlsFlags = []string{"cacert", "cert", "key", "insecure-skip-tls-verify"}
 // endpoints, because other commands may default to a different cluster than the one that was
 // loaded, for example after --faults with --dir.
 func (s target) command(text string) string {
-	parts := []string{"kvorum " + text, "--endpoints=" + quote(strings.Join(s.endpoints, ","))}
+	endpoints := textutil.ShellWord(strings.Join(s.endpoints, ","))
+	parts := []string{"kvorum " + text, "--endpoints=" + endpoints}
 	s.flags.cmd.Flags().Visit(func(flag *pflag.Flag) {
 		if slices.Contains(tlsFlags, flag.Name) {
-			parts = append(parts, "--"+flag.Name+"="+quote(flag.Value.String()))
+			parts = append(parts, "--"+flag.Name+"="+textutil.ShellWord(flag.Value.String()))
 		}
 	})
 	return strings.Join(parts, " ")
