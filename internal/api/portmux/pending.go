@@ -80,13 +80,6 @@ func (p *pendingConns) each(visit func(net.Conn)) {
 	}
 }
 
-// len returns the number of connections.
-func (p *pendingConns) len() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return len(p.elements)
-}
-
 // closeAll closes all connections in the set and all that are added later.
 func (p *pendingConns) closeAll() {
 	p.mu.Lock()

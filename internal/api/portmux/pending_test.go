@@ -56,3 +56,10 @@ func TestOldestPendingConnectionIsEvicted(t *testing.T) {
 		t.Error("a connection was admitted after closeAll")
 	}
 }
+
+// len returns the number of connections.
+func (p *pendingConns) len() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.elements)
+}
