@@ -216,9 +216,7 @@ const (
 
 // WithDefaults returns c with the default of each zero field.
 func (c Config) WithDefaults() Config {
-	if c.FS == nil {
-		c.FS = vfs.Default
-	}
+	c.FS = cmp.Or(c.FS, vfs.Default)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Name = cmp.Or(c.Name, DefaultName)
 	c.DataDir = cmp.Or(c.DataDir, c.Name+".kvorum")

@@ -191,9 +191,7 @@ type Discovery struct {
 }
 
 func (c Config) withDefaults() Config {
-	if c.Server.FS == nil {
-		c.Server.FS = vfs.Default
-	}
+	c.Server.FS = cmp.Or(c.Server.FS, vfs.Default)
 	// The list of a pod follows the number of replicas, which may be about to change.
 	c.Server.ExpectsPeers = c.HasPeers && c.Set == nil && !c.Entry.AutoJoin
 	if c.Set != nil {

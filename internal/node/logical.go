@@ -186,6 +186,6 @@ func (m logicalMember) Serve(conn net.Conn) {
 func (m logicalMember) Metrics() (string, error) { return m.servers.metrics.Text() }
 
 func (m logicalMember) StopClients() {
-	m.servers.notServing()
+	m.servers.services.Stop()
 	m.servers.stopClients(m.member.Local.RequestTimeout())
 }

@@ -240,7 +240,7 @@ func (n *Node) runNode(ctx context.Context) {
 			return
 		case <-n.member.Done():
 			_ = n.withMachine(func() error { n.servers.stopClients(0); return nil })
-			n.servers.close(0)
+			n.servers.close()
 			n.err = n.stopReason()
 			err := n.member.Close()
 			if !errors.Is(err, member.ErrRemoved) && !errors.As(n.err, new(*usage.Error)) &&

@@ -28,6 +28,7 @@ import (
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
 	"github.com/kvorum/kvorum/internal/telemetry/tracing"
 	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // httpDrainTimeout is how long in-flight HTTP requests may take to complete during shutdown. A
@@ -248,9 +249,6 @@ func (d *servers) logServingAsEtcd() {
 	}
 }
 
-// notServing makes health checks report that the member is shutting down.
-func (d *servers) notServing() { d.services.Stop() }
-
 // stopClients stops accepting client connections and terminates all gRPC requests. In-flight
 // requests have drainMax to complete, and clients are told to reconnect elsewhere. Peer traffic
 // continues. It may be called more than once.
@@ -262,20 +260,16 @@ func (d *servers) stopClients(drainMax time.Duration) {
 		defer close(drained)
 		d.drain(ctx)
 	})
-	select {
-	case <-drained:
-	case <-ctx.Done():
-		if drainMax != 0 { // 0 requests an immediate stop
-			d.log.Warn("timed out draining in-flight requests; canceling them", "after", drainMax)
-		}
+	if !wait.On(ctx, drained) && drainMax != 0 { // 0 requests an immediate stop
+		d.log.Warn("timed out draining in-flight requests; canceling them", "after", drainMax)
 	}
 	d.grpc.Stop()
 }
 
 // close disconnects the clients, stops all servers, and waits for their goroutines. It may be
 // called more than once.
-func (d *servers) close(drainMax time.Duration) {
-	d.stopClients(drainMax)
+func (d *servers) close() {
+	d.stopClients(0)
 	d.admin.Close()
 	if d.gateway != nil {
 		_ = d.gateway.Close()

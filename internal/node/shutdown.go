@@ -42,14 +42,14 @@ func (n *Node) shutdown() error {
 	began, term := time.Now(), n.member.Local.Leadership().Term
 	n.extended.Store(true) // on an overloaded host, StopMax can pass before the drain's deadline
 	n.member.BeginShutdown()
-	n.servers.notServing()
+	n.servers.services.Stop()
 	leader, _ := n.member.Local.LeaderChanged()
 	n.transferLeadership(context.Background())
 	n.drainClients(max(drainDeadline-time.Since(began), drainDeadline-transferTimeout), term)
 	if leader != n.member.Local.ID() { // it may have been elected in the meantime
 		n.transferLeadership(context.Background())
 	}
-	n.servers.close(0)
+	n.servers.close()
 	return n.member.Close()
 }
 

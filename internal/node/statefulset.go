@@ -113,7 +113,7 @@ func (n *Node) leave() bool {
 	n.handOverClusters(pods)
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
-	n.servers.notServing()
+	n.servers.services.Stop()
 	term := n.member.Local.Leadership().Term
 	n.transferLeadership(ctx)
 	n.drainClients(drainDeadline, term)
@@ -122,7 +122,7 @@ func (n *Node) leave() bool {
 			"is gone. If there is no quorum without it, scale up again", "error", err)
 		return false
 	}
-	n.servers.close(0)
+	n.servers.close()
 	if n.err = n.stopReason(); !errors.Is(n.err, member.ErrRemoved) {
 		n.closeErr = fmt.Errorf("after leaving the cluster: %w", n.err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -130,9 +131,7 @@ func pump(
 				}
 			}
 		}
-		select {
-		case <-stream.Wake():
-		case <-ctx.Done():
+		if !wait.On(ctx, stream.Wake()) {
 			return context.Cause(ctx)
 		}
 	}

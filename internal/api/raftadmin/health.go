@@ -18,7 +18,6 @@ type Health interface {
 // runHealth updates the status of LeaderHealth on every leader change, until ctx is canceled or the
 // member stops.
 func (s *Service) runHealth(ctx context.Context, h Health) {
-	defer s.running.Done()
 	defer h.SetServingStatus(LeaderHealth, healthpb.HealthCheckResponse_NOT_SERVING)
 	for {
 		leader, changed := s.member.LeaderChanged()

@@ -77,15 +77,13 @@ func (o *operations) begin(
 		return "", nil, errTooMany
 	}
 	o.byToken[token] = op
-	o.running.Add(1)
-	go o.runOperation(ctx, op, run)
+	o.running.Go(func() { o.runOperation(ctx, op, run) })
 	return token, op, nil
 }
 
 func (o *operations) runOperation(
 	caller context.Context, op *operation, run func(context.Context) (uint64, error),
 ) {
-	defer o.running.Done()
 	deadline := time.Now().Add(maxOperationTime)
 	if d, ok := caller.Deadline(); ok && d.Before(deadline) {
 		deadline = d

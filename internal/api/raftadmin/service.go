@@ -45,8 +45,7 @@ func Register(r grpc.ServiceRegistrar, cfg Config) *Service {
 	}
 	s.ctx, s.end = context.WithCancel(context.Background())
 	raftadminpb.RegisterRaftAdminServer(r, s)
-	s.running.Add(1)
-	go s.runHealth(s.ctx, cfg.Health)
+	s.running.Go(func() { s.runHealth(s.ctx, cfg.Health) })
 	return s
 }
 

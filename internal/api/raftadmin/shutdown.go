@@ -47,14 +47,12 @@ func (s *Service) Shutdown(
 		s.shutdown.mu.Lock()
 		s.shutdown.requested = true
 		s.shutdown.mu.Unlock()
-		s.running.Add(1)
-		go s.runShutdown(op)
+		s.running.Go(func() { s.runShutdown(op) })
 	})
 	return &raftadminpb.Future{OperationToken: token}, nil
 }
 
 func (s *Service) runShutdown(op *operation) {
-	defer s.running.Done()
 	select {
 	case <-op.forgotten:
 	case <-time.After(shutdownDelay):

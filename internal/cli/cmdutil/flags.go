@@ -39,8 +39,8 @@ func SuggestFlag(cmd *cobra.Command, err error, explain func(name string) string
 			return err // the subcommand is wrong, and the flag may be valid for the intended one
 		}
 	}
-	var unknown *pflag.NotExistError
-	if !errors.As(err, &unknown) {
+	unknown, ok := errors.AsType[*pflag.NotExistError](err)
+	if !ok {
 		return usage.Errorf("%w (see %s --help)", err, cmd.CommandPath())
 	}
 	var names []string

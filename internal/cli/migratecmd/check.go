@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/feature/migration/etcdapply"
 	"github.com/kvorum/kvorum/internal/kv/auth"
@@ -89,7 +90,7 @@ func (s *survey) unhealthy(ctx context.Context, m *Member) migration.Fact[error]
 	case m.status == nil:
 	case m.status.Leader == 0:
 		err = errors.New("it has no leader")
-	case m.Learner && m.Runs == runsEtcd:
+	case m.Learner && m.Runs == memberspb.RunsEtcd:
 		err = nil
 	default:
 		// Like "etcdctl endpoint health": permissions are checked after the quorum read.
@@ -126,7 +127,7 @@ func (s *survey) alarms() (alarms migration.Fact[[]string]) {
 func (s *survey) downgrade(ctx context.Context) (active migration.Fact[bool]) {
 	m := s.etcdVoter()
 	if m == nil {
-		if len(s.where(func(m *Member) bool { return m.Runs != runsKvorum })) > 0 {
+		if len(s.where(func(m *Member) bool { return m.Runs != memberspb.RunsKvorum })) > 0 {
 			active.Unknown = errors.New("no voting etcd member responded")
 		}
 		return active

@@ -24,13 +24,6 @@ type Cluster struct {
 	Timeout time.Duration
 }
 
-// The programs that a member can run.
-const (
-	runsEtcd    = memberspb.RunsEtcd
-	runsKvorum  = memberspb.RunsKvorum
-	runsUnknown = memberspb.RunsUnknown
-)
-
 // Member is a member of a cluster that is being migrated.
 type Member struct {
 	ID       string `json:"id"`
@@ -134,7 +127,7 @@ func (s *survey) find(probes []probe, id uint64) *probe {
 
 func (s *survey) describe(m *pb.Member, probes []probe) *Member {
 	row := &Member{
-		ID: memberops.ID(m.ID), Name: memberops.Name(m.Name), Runs: runsUnknown,
+		ID: memberops.ID(m.ID), Name: memberops.Name(m.Name), Runs: memberspb.RunsUnknown,
 		Learner: memberspb.Learns(m), peerURLs: m.PeerURLs,
 	}
 	if m.Name == "" { // messages must identify the member
@@ -154,10 +147,11 @@ func (s *survey) describe(m *pb.Member, probes []probe) *Member {
 		return row
 	}
 	row.Endpoint, row.conn, row.status = p.endpoint, p.conn, p.status
-	row.Runs, row.Version, row.Leader = runsEtcd, p.status.Version, p.status.Leader == m.ID
+	row.Runs, row.Version = memberspb.RunsEtcd, p.status.Version
+	row.Leader = p.status.Leader == m.ID
 	row.Applied, row.Revision = p.status.RaftAppliedIndex, p.status.Header.GetRevision()
 	if version := memberspb.VersionOf(p.status); version != "" {
-		row.Runs, row.Version = runsKvorum, version
+		row.Runs, row.Version = memberspb.RunsKvorum, version
 		migration, _ := memberspb.MigrationOf(p.status)
 		row.Following, row.held = migration.Phase == memberspb.PhaseFollowing, migration.Held
 		row.blockers = migration.Blockers
@@ -175,7 +169,7 @@ func (s *survey) where(is func(*Member) bool) []*Member {
 // learners serve almost no requests.
 func (s *survey) etcdVoter() (found *Member) {
 	for _, m := range s.members {
-		if m.Runs == runsEtcd && !m.Learner && (found == nil || m.Leader) {
+		if m.Runs == memberspb.RunsEtcd && !m.Learner && (found == nil || m.Leader) {
 			found = m
 		}
 	}

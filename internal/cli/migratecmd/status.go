@@ -6,6 +6,7 @@ import (
 	"io"
 	"strconv"
 
+	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -64,7 +65,7 @@ func Status(
 			r.Findings.Add(m.Name+" cutover", migration.Warning, "%s", blocker)
 		}
 	}
-	allKvorum := len(s.where(func(m *Member) bool { return m.Runs != runsKvorum })) == 0
+	allKvorum := len(s.where(func(m *Member) bool { return m.Runs != memberspb.RunsKvorum })) == 0
 	for _, m := range s.members {
 		if compare && m.Following && r.Phase != Cutover && !allKvorum {
 			s.compare(ctx, &r.Findings, m, progress)
@@ -77,9 +78,9 @@ func Status(
 
 func (s *survey) phase() (phase Phase, rollback string) {
 	count := func(is func(*Member) bool) int { return len(s.where(is)) }
-	unknown := count(func(m *Member) bool { return m.Runs == runsUnknown })
+	unknown := count(func(m *Member) bool { return m.Runs == memberspb.RunsUnknown })
 	following := count(func(m *Member) bool { return m.Following })
-	cutOver := count(func(m *Member) bool { return m.Runs == runsKvorum && !m.Following })
+	cutOver := count(func(m *Member) bool { return m.Runs == memberspb.RunsKvorum && !m.Following })
 	etcd := s.etcdVoter()
 	switch {
 	case cutOver == len(s.members) && count(func(m *Member) bool { return m.cuttingOver }) == 0:
@@ -98,7 +99,7 @@ func (s *survey) phase() (phase Phase, rollback string) {
 
 func (s *survey) nextStep(phase Phase, comparison migration.Verdict) string {
 	silent := s.where(func(m *Member) bool { return m.status == nil })
-	etcd := s.where(func(m *Member) bool { return m.Runs == runsEtcd })
+	etcd := s.where(func(m *Member) bool { return m.Runs == memberspb.RunsEtcd })
 	held := s.where(func(m *Member) bool { return m.Following && m.held })
 	switch {
 	case comparison == migration.Failed:
@@ -163,7 +164,7 @@ func (r *StatusReport) Print(out io.Writer) {
 			role = "learner"
 		}
 		if m.Following {
-			protocol = runsEtcd
+			protocol = memberspb.RunsEtcd
 		}
 		t.Add(m.Name, m.ID, m.Runs+" "+m.Version, role, protocol,
 			strconv.FormatUint(m.Applied, 10), strconv.FormatInt(m.Revision, 10))

@@ -135,14 +135,12 @@ func (m *Machine) Attach(root *member.Server, archiver *backup.Archiver) {
 	m.roster.member.Store(root)
 	m.tasks.spawn(m.runCatalog)
 	m.tasks.spawn(func() {
-		select {
-		case <-root.Ready():
+		if wait.On(m.ctx, root.Ready()) {
 			_, ahead := m.catalog.follow()
 			m.catalog.holdContested(ahead)
 			m.gate.confirm()
 			// Machines that join a restored root lack the list, and would soon outvote it.
 			_ = m.catalog.restoreDrains(m.ctx) // runCatalog retries, and logs a failure
-		case <-m.ctx.Done():
 		}
 	})
 }

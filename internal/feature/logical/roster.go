@@ -47,7 +47,7 @@ func (r *roster) maxLevel() uint64 {
 	return level.Catalog
 }
 
-// requireSettingsLevel rejects a setting that a machine with release 0.3.0 would ignore.
+// requireSettingsLevel rejects a setting that the feature level does not support yet.
 func (r *roster) requireSettingsLevel(setting string) error {
 	if !r.atSettingsLevel() {
 		return rejected("%s requires feature level %d: upgrade and start all members, and run "+

@@ -63,13 +63,12 @@ func Attach(a *member.Assembly) error {
 	a.Published = func() { m.RetireEtcdFiles() }
 	a.BeforeReady = m.LogEtcdRelease
 	if a.Config.FollowsEtcd {
-		a.OpenEngine = func() error { return follow(a, m) }
+		a.OpenEngine = m.follow
 	}
 	return nil
 }
 
-// follow starts the member in etcd's protocol.
-func follow(a *member.Assembly, m *Migrator) error {
+func followerConfigOf(a *member.Assembly) FollowerConfig {
 	c := a.Config
 	self, _ := a.Local.LookUp(a.Local.ID())
 	cfg := FollowerConfig{
@@ -88,9 +87,5 @@ func follow(a *member.Assembly, m *Migrator) error {
 	if c.Join != nil {
 		cfg.Seeds = c.Join.Rows()
 	}
-	e, err := m.Follow(cfg, c.PeerListeners)
-	if err == nil {
-		a.Local.Engine, a.Local.Peers, a.Local.Transport = e, e, e
-	}
-	return err
+	return cfg
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -28,13 +27,13 @@ type etcdFollower struct {
 	replica *replica.Member
 }
 
-// Follow starts the member in etcd's protocol, and returns the engine that the server must use. It
-// sets cfg.Native, and takes ownership of cfg.Client, cfg.Store and the peer listeners. It must be
-// called before Start.
+// follow starts the member in etcd's protocol. It takes ownership of the store and the peer
+// listeners, and must be called before Start.
 //
 // The peer listeners serve only etcdpeer.NativeProbe until the cutover begins. A member that cuts
 // over first then waits in its handshake, and is connected as soon as this member follows.
-func (m *Migrator) Follow(cfg FollowerConfig, listeners []net.Listener) (*Engine, error) {
+func (m *Migrator) follow() error {
+	cfg, listeners := followerConfigOf(m.member), m.cfg.PeerListeners
 	cfg.Native, listeners = etcdpeer.NewNativeProbe(cfg.Client, uint64(cfg.ID), listeners)
 	release := func() error {
 		cfg.Client.Close()
@@ -46,7 +45,7 @@ func (m *Migrator) Follow(cfg FollowerConfig, listeners []net.Listener) (*Engine
 	f, err := OpenFollower(cfg)
 	if err != nil {
 		cfg.Native.Close()
-		return nil, errors.Join(err, release())
+		return errors.Join(err, release())
 	}
 	m.etcd = &etcdFollower{
 		core: f, peers: etcdPeers{member: m.local, client: cfg.Client, transport: f.Transport()},
@@ -60,7 +59,9 @@ func (m *Migrator) Follow(cfg FollowerConfig, listeners []net.Listener) (*Engine
 			return &NativeEngine{Engine: engine.Replica{Member: r}, Peers: t, PeerStatuses: t}, err
 		},
 	})
-	return m.etcd.Engine, nil
+	e := m.etcd.Engine
+	m.local.Engine, m.local.Peers, m.local.Transport = e, e, e
+	return nil
 }
 
 // following reports whether the member still uses etcd's protocol, or is about to open its replica.

@@ -100,7 +100,7 @@ type Guard struct {
 // neverSampled is a value of Guard.sampledAt that is not a compaction revision.
 const neverSampled = math.MinInt64
 
-// New returns a Guard. Its Store may be set later, but before any method is called.
+// New returns a Guard.
 func New(cfg Config) *Guard {
 	now := time.Now()
 	g := &Guard{

@@ -464,7 +464,7 @@ func TestFindingsFromTexts(t *testing.T) {
 		Id: 1, Machine: "a", HasLeader: true, Ready: true,
 		Problems: []string{"alarm CORRUPT", "archive: full"},
 	}).Findings())...)
-	want := []Code{LeasesExhausted, NoSpace, OtherError, Corrupt}
+	want := []Code{LeasesExhausted, NoSpace, OtherError, Corrupt, BackupFailing}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

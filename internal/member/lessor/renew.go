@@ -8,6 +8,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/raft/engine"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -116,9 +117,7 @@ func (l *Lessor) forwardRenewal(
 	if b == nil {
 		return nil, replica.ErrStopped
 	}
-	select {
-	case <-b.done:
-	case <-ctx.Done():
+	if !wait.On(ctx, b.done) {
 		return nil, context.Cause(ctx)
 	}
 	ttl, err := b.ttl(index)

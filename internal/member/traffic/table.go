@@ -2,6 +2,7 @@ package traffic
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 )
 
@@ -76,10 +77,7 @@ func (t *table[K]) top(limit int) []row[K] {
 }
 
 func (t *table[K]) sorted(by func(*row[K]) float32) []*row[K] {
-	all := make([]*row[K], 0, len(t.rows))
-	for _, r := range t.rows {
-		all = append(all, r)
-	}
+	all := slices.AppendSeq(make([]*row[K], 0, len(t.rows)), maps.Values(t.rows))
 	slices.SortFunc(all, func(a, b *row[K]) int { return cmp.Compare(by(b), by(a)) })
 	return all
 }

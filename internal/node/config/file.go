@@ -361,9 +361,7 @@ func (s *settings) setNode(name, as string, node *yaml.Node) error {
 			return fmt.Errorf("%s: %w", as, err)
 		}
 	case URLs:
-		if text == "" {
-			text = f.Default
-		}
+		text = cmp.Or(text, f.Default)
 	}
 	return s.set(name, as, text, fromFile)
 }

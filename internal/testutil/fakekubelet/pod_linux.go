@@ -13,6 +13,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -269,26 +271,12 @@ func (p *Pod) States() []State {
 }
 
 // Terminating reports whether Stop has been called.
-func (p *Pod) Terminating() bool {
-	select {
-	case <-p.ended:
-		return true
-	default:
-		return false
-	}
-}
+func (p *Pod) Terminating() bool { return wait.IsClosed(p.ended) }
 
 // Ready reports whether all containers are ready and the pod is not terminating.
 func (p *Pod) Ready() bool {
-	if p.Terminating() {
-		return false
-	}
-	for _, s := range p.States() {
-		if !s.Ready {
-			return false
-		}
-	}
-	return true
+	return !p.Terminating() &&
+		!slices.ContainsFunc(p.States(), func(s State) bool { return !s.Ready })
 }
 
 // Signal sends a signal to all containers.

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // probeTimeout bounds one probe.
@@ -42,8 +44,7 @@ func (p *Pod) runProbes(ctx context.Context, i int, c Container) {
 // Reaching the failure threshold kills the container, except for the readiness probe.
 func (p *Pod) poll(ctx context.Context, i int, probe *Probe, report func(ok bool) (more bool)) {
 	c := p.Spec.Containers[i]
-	tick := time.NewTicker(time.Duration(probe.PeriodSeconds) * time.Second)
-	defer tick.Stop()
+	tick := time.Tick(time.Duration(probe.PeriodSeconds) * time.Second)
 	at := net.JoinHostPort(p.Address.String(), c.port(probe.port()))
 	for failures := 0; ; {
 		ok := probe.succeeds(ctx, at)
@@ -59,9 +60,7 @@ func (p *Pod) poll(ctx context.Context, i int, probe *Probe, report func(ok bool
 			p.signal(i, syscall.SIGKILL)
 			return
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !wait.On(ctx, tick) {
 			return
 		}
 	}

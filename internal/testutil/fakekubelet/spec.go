@@ -113,12 +113,8 @@ func (s *Spec) check() error {
 				return fmt.Errorf("container %s: probe uses undeclared port %q",
 					c.Name, p.port())
 			}
-			if p.PeriodSeconds == 0 {
-				p.PeriodSeconds = 10
-			}
-			if p.Failures == 0 {
-				p.Failures = 3
-			}
+			p.PeriodSeconds = cmp.Or(p.PeriodSeconds, 10)
+			p.Failures = cmp.Or(p.Failures, 3)
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -82,12 +83,9 @@ func since(began time.Time) time.Duration { return time.Since(began).Round(time.
 // their IDs by name.
 func awaitVoters(t *testing.T, c *client.Client, want int) map[string]uint64 {
 	t.Helper()
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
+	tick := time.Tick(pollInterval)
 	for {
-		select {
-		case <-tick.C:
-		case <-t.Context().Done():
+		if !wait.On(t.Context(), tick) {
 			t.Fatal(t.Context().Err())
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), retryTimeout)

@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -34,8 +35,7 @@ type writer struct {
 func (w *writer) write() {
 	ctx, cancel := context.WithTimeout(context.Background(), w.timeout)
 	defer cancel()
-	tick := time.NewTicker(retryDelay)
-	defer tick.Stop()
+	tick := time.Tick(retryDelay)
 	var errs []string
 	began, key := time.Now(), fmt.Appendf(nil, "k%08d", w.next)
 	w.next++
@@ -46,9 +46,7 @@ func (w *writer) write() {
 			return
 		}
 		errs = append(errs, err.Error())
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !wait.On(ctx, tick) {
 			w.t.Errorf("%s failed for %v: %s", key, w.timeout, strings.Join(errs, "\n"))
 			return
 		}

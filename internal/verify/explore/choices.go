@@ -137,10 +137,5 @@ func (w *world) peerHasCompacted(v *view) bool {
 }
 
 func (w *world) anyCorrupt() bool {
-	for _, s := range w.members() {
-		if s.corrupt {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(w.members(), func(s *localState) bool { return s.corrupt })
 }

@@ -1,6 +1,7 @@
 package kubeload
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -138,9 +139,7 @@ func (c *Cluster) runCompactor(ctx context.Context, s *apiServer, key []byte) {
 func (o *observers) fail(err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.err == nil {
-		o.err = err
-	}
+	o.err = cmp.Or(o.err, err)
 }
 
 // EndWarmUp discards the watch lag and the compactions that were recorded so far.

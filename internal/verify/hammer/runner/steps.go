@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -81,9 +82,7 @@ func (f *Flags) steps() ([]step, error) {
 				"this mix",
 				base.load.Requests, most)
 		}
-		if base.load.Requests == 0 {
-			base.load.Requests = most
-		}
+		base.load.Requests = cmp.Or(base.load.Requests, most)
 	}
 	if f.rest {
 		if err := base.work.CheckREST(); err != nil {
