@@ -6,6 +6,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -25,6 +26,16 @@ const (
 	// example for an election. A stream may have as many as remain free, and at least one.
 	maxSlowKeepAlives = 2048
 )
+
+// leaseServer implements the etcdserverpb.Lease service.
+type leaseServer struct {
+	pb.UnsafeLeaseServer
+	LeaseService
+	member *Member
+	// pipelined counts the keep-alives in flight on all streams, and slow those that have a
+	// goroutine.
+	pipelined, slow atomic.Int64
+}
 
 type keepAliveStream = grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]
 

@@ -106,8 +106,6 @@ type memberFlag struct {
 	args *[]string
 }
 
-var _ pflag.Value = (*memberFlag)(nil)
-
 func (*memberFlag) String() string { return "" }
 
 func (*memberFlag) Type() string { return "string" }

@@ -33,11 +33,7 @@ func (l Latencies) quantile(q float64) time.Duration {
 	return l[max(int(math.Ceil(q*float64(len(l))))-1, 0)]
 }
 
-func (l Latencies) sorted() Latencies {
-	l = slices.Clone(l)
-	slices.Sort(l)
-	return l
-}
+func (l Latencies) sorted() Latencies { return slices.Sorted(slices.Values(l)) }
 
 // Summary returns the percentiles of l, which must be sorted.
 func (l Latencies) Summary() Summary {

@@ -46,7 +46,7 @@ type FollowerConfig struct {
 	Hold bool
 	// Native tests Kvorum's protocol. The member closes it when it leaves etcd's protocol. If it is
 	// nil, the test is skipped.
-	Native NativeProbe
+	Native *etcdpeer.NativeProbe
 	// QuotaBytes is the space quota that etcd would enforce after a rollback, or 0 for none.
 	QuotaBytes int64
 	// CheckpointBytes is the growth of the WAL after which etcd's database is rewritten. 0 selects
@@ -58,12 +58,6 @@ type FollowerConfig struct {
 	Client          *etcdpeer.Client
 	PeerURLs        []string
 	MaxRequestBytes int
-}
-
-// NativeProbe is implemented by etcdpeer.NativeProbe.
-type NativeProbe interface {
-	Check(ctx context.Context, peerURL string, member uint64) error
-	Close()
 }
 
 // Follower is a running member of an etcd cluster. Its methods are safe for concurrent use.

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/member/health"
 )
 
@@ -24,14 +23,18 @@ type quietMember struct {
 	id           uint64
 	members      []*pb.Member
 	stalled      bool
-	disconnected []uint64
-	sending      []memberspb.SnapshotTransfer
+	disconnected []string
+	receiving    bool
 }
 
 func (m *quietMember) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
 	s := &pb.StatusResponse{Header: &pb.ResponseHeader{MemberId: m.id}, Leader: 1}
-	memberspb.SetDisconnected(s, m.disconnected)
-	memberspb.SetSnapshotTransfers(s, m.sending)
+	own := health.FromStatus(s)
+	own.Disconnected, own.Receiving, own.Confirmed = m.disconnected, m.receiving, !m.stalled
+	if m.stalled {
+		own.ReadError = "stalled"
+	}
+	health.Attach(s, health.Extension{Member: &own})
 	return s, nil
 }
 
@@ -98,8 +101,8 @@ func TestCheck(t *testing.T) {
 	}{
 		"no fault":        {&quietMember{}, false, ""},
 		"stalled voter":   {&quietMember{stalled: true}, false, "linearizable read failed"},
-		"cut-off voters":  {&quietMember{disconnected: []uint64{2}}, false, "to member m2"},
-		"cut-off learner": {&quietMember{stalled: true, disconnected: []uint64{2}}, true, ""},
+		"cut-off voters":  {&quietMember{disconnected: []string{"2"}}, false, "to member m2"},
+		"cut-off learner": {&quietMember{stalled: true, disconnected: []string{"2"}}, true, ""},
 	} {
 		c.last.id = 3
 		members := []*pb.Member{
@@ -117,9 +120,9 @@ func TestCheck(t *testing.T) {
 
 func TestCheckExplainsAReadDuringASnapshot(t *testing.T) {
 	rows := checkMembers(t, []*pb.Member{
-		(&quietMember{id: 1, sending: []memberspb.SnapshotTransfer{{To: ID(3)}}}).serve(t),
+		(&quietMember{id: 1}).serve(t),
 		(&quietMember{id: 2, stalled: true}).serve(t),
-		(&quietMember{id: 3, stalled: true}).serve(t),
+		(&quietMember{id: 3, stalled: true, receiving: true}).serve(t),
 	}).Rows
 	for i, want := range map[int]string{1: "check the member's disk", 2: "do not restart it"} {
 		if len(rows[i].Errors) != 1 || !strings.Contains(rows[i].Errors[0], want) {

@@ -43,3 +43,6 @@ func Within[T any](timeout time.Duration, c <-chan T) bool {
 		return false
 	}
 }
+
+// For waits for d, and reports whether d elapsed before ctx was canceled.
+func For(ctx context.Context, d time.Duration) bool { return On(ctx, time.After(d)) }

@@ -48,10 +48,7 @@ const (
 )
 
 // operator requests membership changes sequentially, each from a random member.
-type operator struct {
-	w  *world
-	id int
-}
+type operator struct{ w *world }
 
 func (o *operator) begin() {
 	w := o.w

@@ -224,8 +224,8 @@ func (w *world) run() {
 	if w.profile.autopilot {
 		pilot{w}.schedule()
 	}
-	for i := range w.profile.operators {
-		(&operator{w: w, id: i}).begin()
+	for range w.profile.operators {
+		(&operator{w: w}).begin()
 	}
 	if w.burst.w = w; w.profile.crowded {
 		w.burst.schedule()

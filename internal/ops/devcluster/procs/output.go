@@ -26,8 +26,6 @@ type output struct {
 	isReady bool
 }
 
-var _ io.Writer = (*output)(nil)
-
 func newOutput(file io.WriteCloser, marker string) *output {
 	return &output{
 		file: file, marker: []byte(marker), first: make(chan struct{}), ready: make(chan struct{}),

@@ -24,8 +24,6 @@ type file struct {
 	closed bool
 }
 
-var _ vfs.File = (*file)(nil)
-
 var (
 	errReadOnly = errors.New("file is open for reading only")
 	errIsDir    = errors.New("is a directory")
