@@ -256,14 +256,15 @@ func (p *pruner) AwaitPruning(ctx context.Context) error {
 func (p *pruner) await(
 	ctx context.Context, check func() (done bool, err error), interval time.Duration,
 ) error {
-	ticker := time.Tick(interval)
+	ticker := time.NewTicker(interval)
+	defer ticker.Stop()
 	for {
 		done, err := check()
 		if done || err != nil {
 			return err
 		}
 		select {
-		case <-ticker:
+		case <-ticker.C:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-p.db.stop:

@@ -37,8 +37,6 @@ type Archive struct {
 	End      time.Time
 }
 
-var _ Source = (*Archive)(nil)
-
 // String implements Source.
 func (a *Archive) String() string { return a.Store.String() }
 

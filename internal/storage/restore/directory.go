@@ -28,8 +28,6 @@ type Directory struct {
 	Revision int64
 }
 
-var _ Source = Directory{}
-
 // String implements Source.
 func (d Directory) String() string { return d.Path }
 

@@ -262,8 +262,7 @@ func (k *leaseKeeper) collect() {
 // holder is a client that repeatedly grants a lease, attaches a key, renews the lease a few times
 // and lets it expire.
 type holder struct {
-	w  *world
-	id int
+	w *world
 	// lease is the current lease, and left the number of remaining keep-alives.
 	lease lease.ID
 	left  int

@@ -179,8 +179,8 @@ func newWorld(seed uint64, o Options) *world {
 	for i := range w.profile.watchers {
 		w.watchers = append(w.watchers, &watcher{w: w, id: i})
 	}
-	for i := range w.profile.holders {
-		w.holders = append(w.holders, &holder{w: w, id: i})
+	for range w.profile.holders {
+		w.holders = append(w.holders, &holder{w: w})
 	}
 	return w
 }
