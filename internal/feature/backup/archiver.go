@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,14 +9,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
-	"github.com/kvorum/kvorum/internal/raft/history"
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
@@ -32,60 +29,27 @@ const (
 		"with snapshots (see \"kvorum snapshot save --help\")"
 )
 
-// Member is the source of the archived entries. *replica.Member implements it.
-type Member interface {
-	Read(ctx context.Context) (group.Index, error)
-	Committed(first group.Index, mostBytes uint64) ([]*raftpb.Entry, error)
-	KeepLog(first group.Index)
-}
-
-// Store is the part of store.Store that an Archiver uses.
-type Store interface {
-	Applied() (group.Index, int64)
-	Export() (*store.Export, error)
-	HashAt(ctx context.Context, rev int64, of mvcc.HashScope) (mvcc.KeysHash, error)
-	Members() []store.Member
-}
-
-// Config configures an Archiver.
+// Config holds the settings that an Archiver derives from those of its member.
 type Config struct {
-	// Archive holds the backup location and any non-default options. New sets its Source, Group,
-	// Writer and Signs.
 	Archive archive.Config
-	Member  Member
-	State   Store
-	// Cluster is the cluster ID. Name and Disk are the member's name and disk ID.
-	Cluster    uint64
-	Name, Disk string
-	// UniqueCluster is set if the cluster ID is random. The archive then identifies the cluster by
-	// the ID alone, and continues after all disks have been replaced.
-	UniqueCluster bool
-	// History returns the history of the member's log, or nil if it has none yet.
-	History func() *history.History
-	// Following reports whether the member still follows an etcd leader.
-	Following func() bool
-	// Rehearsal reports whether the archive must not be used. A member that joins learns this with
-	// its first snapshot.
-	Rehearsal func() bool
+	// Disk is the member's disk ID.
+	Disk string
 	// Home is the directory in which the member remembers its archive, or "" for no such check.
 	Home  string
 	Group Group
-	// Logger is the member's logger, and the default of Archive.Logger.
-	Logger *slog.Logger
 	// TryInterval is archive.RestoreTests.Interval. Scratch configures the temporary store, whose
-	// directory is used only by restore tests. New sets its logger and its cache sizes.
+	// directory is used only by restore tests.
 	TryInterval time.Duration
 	Scratch     store.Options
-	// ShortOfMemory ends a restore test that would exceed the budget.
-	ShortOfMemory func() bool
 }
 
-// Archiver runs continuous backup on one member. A nil Archiver has no tasks and no status.
+// Archiver runs continuous backup on one member. A nil Archiver has no status.
 type Archiver struct {
 	*archive.Recorder
-	cfg   Config
-	log   *slog.Logger
-	disks *disks
+	member *member.Assembly
+	cfg    Config
+	log    *slog.Logger
+	disks  *disks
 	// origin is what the last check of the location has found, or nil.
 	origin atomic.Pointer[archive.Origin]
 	// writing is held by write. A stand-in can become the leader before it has stopped.
@@ -96,36 +60,15 @@ type Archiver struct {
 	misplaced string
 }
 
-// New returns an Archiver. It performs no I/O.
-func New(cfg Config) *Archiver {
-	a := cfg.Archive
-	a.Source = source{cfg.Member, cfg.State}
-	disks := &disks{own: cfg.Disk, members: cfg.State.Members, history: cfg.History}
-	a.Signs = disks.signs
-	if cfg.UniqueCluster {
-		// Lost writes are reported only with signs. The empty one has the same fingerprint as none.
-		a.Signs = func() []string { return []string{""} }
-	}
-	a.Group, a.Writer = fmt.Sprintf("%x", cfg.Cluster), cfg.Name
-	a.Logger = cmp.Or(a.Logger, cfg.Logger)
-	cfg.TryInterval = cmp.Or(cfg.TryInterval, archive.DefaultTestInterval)
-	cfg.Scratch.Logger, cfg.Scratch.ValueCacheBytes = cfg.Logger, 1
-	cfg.Scratch.BlockCacheBytes, cfg.Scratch.MemTableBytes = scratchCacheBytes, scratchCacheBytes
-	cfg.Scratch.WriteBufferBytes = 2 * scratchCacheBytes
-	return &Archiver{Recorder: archive.New(a), cfg: cfg, log: a.Logger, disks: disks}
-}
-
 // Start is the Archiver's supervisor.Component.
 func (a *Archiver) Start(tasks *supervisor.Supervisor) {
-	if a == nil {
+	if a.member.Rehearsal() {
+		a.member.Local.Logger.Warn("ignoring --archive, because this cluster was restored as a " +
+			"rehearsal")
 		return
 	}
-	if a.cfg.Rehearsal() {
-		a.cfg.Logger.Warn("ignoring --archive, because this cluster was restored as a rehearsal")
-		return
-	}
-	if a.cfg.Following() {
-		a.cfg.Logger.Warn(paused)
+	if a.isFollowing() {
+		a.member.Local.Logger.Warn(paused)
 	}
 	if a.cfg.Home != "" {
 		seen := a.loadLocation()
@@ -141,7 +84,7 @@ func (a *Archiver) Start(tasks *supervisor.Supervisor) {
 func (a *Archiver) write(ctx context.Context) {
 	a.writing.Lock()
 	defer a.writing.Unlock()
-	if a.cfg.Rehearsal() {
+	if a.member.Rehearsal() { // a member that joins learns this with its first snapshot
 		return
 	}
 	fs := a.cfg.Scratch.FS
@@ -149,13 +92,16 @@ func (a *Archiver) write(ctx context.Context) {
 	a.RecordAndTest(ctx, a.restoreTests())
 }
 
+// isFollowing reports whether the member still follows an etcd leader.
+func (a *Archiver) isFollowing() bool { return a.member.Local.Etcd() != nil }
+
 // IsAhead is archive.Recorder.IsAhead.
 func (a *Archiver) IsAhead() bool { return a != nil && a.Recorder.IsAhead() }
 
 // FlushBriefly makes a brief attempt to upload pending entries, if this member is recording. The
 // rest is uploaded by the next leader.
 func (a *Archiver) FlushBriefly() {
-	if a != nil && !a.cfg.Following() {
+	if a != nil && !a.isFollowing() {
 		ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 		defer cancel()
 		a.Flush(ctx)
@@ -166,7 +112,7 @@ func (a *Archiver) FlushBriefly() {
 // archived, or archiving fails. A leader that received its data as a snapshot can continue the
 // archive only from such a point.
 func (a *Archiver) CatchUp(ctx context.Context, index group.Index) bool {
-	if a == nil || a.cfg.Rehearsal() {
+	if a == nil || a.member.Rehearsal() {
 		return true
 	}
 	a.Flush(ctx)
@@ -176,14 +122,14 @@ func (a *Archiver) CatchUp(ctx context.Context, index group.Index) bool {
 
 // Status returns the status of the archive as known to this member.
 func (a *Archiver) Status() *monitor.BackupStatus {
-	if a == nil || a.cfg.Rehearsal() {
+	if a == nil || a.member.Rehearsal() {
 		return nil
 	}
 	s := &monitor.BackupStatus{Status: a.Recorder.Status()}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch {
-	case a.cfg.Following():
+	case a.isFollowing():
 		s.Problem = paused
 	case s.Problem == s.Tried.Failure() && a.misplaced != "":
 		s.Problem = a.misplaced
@@ -205,11 +151,9 @@ func (a *Archiver) View() *memberspb.Archive {
 
 // source adapts a member to archive.Source, using the revision as the label.
 type source struct {
-	Member
-	state Store
+	*local.Member
+	state *store.Store
 }
-
-var _ archive.Source = source{}
 
 func (s source) Applied() (group.Index, uint64) {
 	index, revision := s.state.Applied()

@@ -1,7 +1,9 @@
 package backup
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"sync/atomic"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -32,7 +34,7 @@ func Attach(a *member.Assembly) *Archiver {
 		reportFormerArchive(a, home)
 		return nil
 	}
-	archiver := New(configOf(a, home, scratch))
+	archiver := newArchiver(a, home, scratch)
 	a.Monitor.Backup = archiver
 	a.Disk.PinnedLog = archiver.NeededFrom
 	a.Tasks = append(a.Tasks, archiver.Start)
@@ -40,7 +42,7 @@ func Attach(a *member.Assembly) *Archiver {
 	return archiver
 }
 
-func configOf(a *member.Assembly, home, scratch string) Config {
+func newArchiver(a *member.Assembly, home, scratch string) *Archiver {
 	c, limits := a.Config, a.Config.MemoryLimits()
 	to := *c.Archive
 	to.LabelJump = restore.RevisionBump
@@ -50,24 +52,34 @@ func configOf(a *member.Assembly, home, scratch string) Config {
 	} else {
 		to.Members = func() []string { return memberNames(a) }
 	}
-	return Config{
-		Archive: to, Member: a.Local, State: a.Store, Logger: c.Logger,
-		Cluster: a.Local.ClusterID(), Name: c.Name, Disk: a.Local.Disk(),
-		Following:     func() bool { return a.Local.Etcd() != nil },
-		UniqueCluster: c.HasRandomID, TryInterval: c.ArchiveTryInterval,
-		Home: home, Rehearsal: a.Rehearsal, History: a.Handshaker.Histories.Own,
+	own := &disks{own: a.Local.Disk(), members: a.Store.Members}
+	own.history = a.Handshaker.Histories.Own
+	to.Source, to.Signs = source{a.Local, a.Store}, own.signs
+	if c.HasRandomID {
+		// The ID alone identifies the cluster, so the archive continues after all disks have been
+		// replaced. Lost writes are reported only with signs, and the empty one has the same
+		// fingerprint as none.
+		to.Signs = func() []string { return []string{""} }
+	}
+	to.Group, to.Writer = fmt.Sprintf("%x", a.Local.ClusterID()), c.Name
+	to.Logger = cmp.Or(to.Logger, c.Logger)
+	cfg := Config{
+		Archive: to, Disk: a.Local.Disk(), Home: home,
+		TryInterval: cmp.Or(c.ArchiveTryInterval, archive.DefaultTestInterval),
 		Group: Group{
 			Self:       a.Local.ID(),
 			Voters:     func(ctx context.Context) map[group.MemberID]bool { return voters(ctx, a) },
 			Leadership: func() core.Status { return a.Local.Leadership() }, // no engine yet
 		},
-		ShortOfMemory: a.Admission.IsShortOfMemory,
 		Scratch: store.Options{
-			FS: c.FS, Dir: scratch, Deterministic: c.Store.Deterministic,
+			FS: c.FS, Dir: scratch, Deterministic: c.Store.Deterministic, Logger: c.Logger,
+			ValueCacheBytes: 1, BlockCacheBytes: scratchCacheBytes,
+			MemTableBytes: scratchCacheBytes, WriteBufferBytes: 2 * scratchCacheBytes,
 			// A restore test runs beside the member's own index.
 			IndexBytes: limits.IndexBytes / 2, IndexBuildBytes: limits.UsableBytes / 8,
 		},
 	}
+	return &Archiver{Recorder: archive.New(to), member: a, cfg: cfg, log: to.Logger, disks: own}
 }
 
 func memberNames(a *member.Assembly) (names []string) {

@@ -39,10 +39,10 @@ func (a *Archiver) Observe() []health.Observation {
 // learns of the archive's progress too late to judge that.
 func (a *Archiver) observeGap(s *monitor.BackupStatus) []health.Observation {
 	latest := s.Latest()
-	if latest.Index == 0 || a.cfg.Following() || a.cfg.Group.Leadership().Role != core.Leader {
+	if latest.Index == 0 || a.isFollowing() || a.cfg.Group.Leadership().Role != core.Leader {
 		return nil
 	}
-	_, err := a.cfg.Member.Committed(latest.Index+1, 1)
+	_, err := a.member.Local.Committed(latest.Index+1, 1)
 	isFailing := s.Problem != s.Tried.Failure()
 	if !errors.Is(err, raft.ErrCompacted) || (!s.Recording && !isFailing) {
 		return nil

@@ -198,9 +198,6 @@ func (a *Archiver) remember(ctx context.Context, seen location, found archive.Or
 // Identity describes the archive that this member finds in its location, or returns "" if that is
 // not known. Unlike the path, it is equal on the members that share an archive.
 func (a *Archiver) Identity() string {
-	if a == nil {
-		return health.NotSet
-	}
 	switch found := a.origin.Load(); {
 	case found == nil || found.Empty:
 		return ""

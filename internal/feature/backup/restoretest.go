@@ -24,12 +24,13 @@ var errMismatch = errors.New("the restored data differs from the cluster's data"
 // restoreTests returns the tests that run while this member writes the archive.
 func (a *Archiver) restoreTests() archive.RestoreTests {
 	dir := scratch.Dir{FS: a.cfg.Scratch.FS, Path: a.cfg.Scratch.Dir, Archive: a.cfg.Archive.Store}
+	isShort := a.member.Admission.IsShortOfMemory
 	return archive.RestoreTests{
 		Interval: a.cfg.TryInterval, Ready: dir.Ready,
 		Run: func(ctx context.Context) (at archive.Mark, err error) {
 			ctx, cancel := context.WithCancelCause(ctx)
 			defer cancel(nil)
-			defer restore.WatchMemory(a.cfg.ShortOfMemory, cancel)()
+			defer restore.WatchMemory(isShort, cancel)()
 			err = dir.Use(ctx, func(ctx context.Context, fs *scratch.FS) (err error) {
 				at, err = a.restoreAndCompare(ctx, fs)
 				return err
@@ -37,7 +38,7 @@ func (a *Archiver) restoreTests() archive.RestoreTests {
 			return at, err
 		},
 		Retry: func(ctx context.Context, err error) bool {
-			return errors.Is(err, restore.ErrMemory) && awaitMemory(ctx, a.cfg.ShortOfMemory)
+			return errors.Is(err, restore.ErrMemory) && awaitMemory(ctx, isShort)
 		},
 	}
 }
@@ -75,8 +76,8 @@ func (a *Archiver) restoreAndCompare(ctx context.Context, fs *scratch.FS) (archi
 // computed up front, because the revision may be compacted during a long restore.
 func (a *Archiver) newest(ctx context.Context) (group.Index, mvcc.KeysHash, error) {
 	for {
-		index, revision := a.cfg.State.Applied()
-		h, err := a.cfg.State.HashAt(ctx, revision, mvcc.HashRetained)
+		index, revision := a.member.Store.Applied()
+		h, err := a.member.Store.HashAt(ctx, revision, mvcc.HashRetained)
 		if !errors.Is(err, mvcc.ErrCompacted) {
 			return index, h, err
 		}
