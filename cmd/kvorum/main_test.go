@@ -207,6 +207,8 @@ func TestUsageErrorSuggestions(t *testing.T) {
 		"help member ls":             "did you mean list?",
 		"member restore /b":          "did you mean kvorum restore --from URL --data-dir DIR?",
 		"member restore --at now":    "did you mean kvorum restore --from URL --data-dir DIR?",
+		"keys history a":             "did you mean get, or kvorum history?",
+		"tools sim":                  "did you mean kvorum sim?",
 		"histroy a":                  "did you mean history?",
 		"ls --prefix a":              `unknown command "ls", did you mean get?`,
 		"txn change.txn":             "did you mean kvorum txn --file change.txn?",

@@ -1,6 +1,7 @@
 package cmdutil
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -19,6 +20,15 @@ func SuggestCommands(cmd *cobra.Command, args []string) error {
 		names = append(names, sub.Name())
 	}
 	hint := commandHint(cmd, strings.ToLower(args[0]), names)
+	// The first word may be superfluous.
+	if len(args) > 1 && slices.Contains(names, args[1]) && !strings.Contains(hint, args[1]) {
+		shorter := cmd.CommandPath() + " " + args[1] + "?"
+		if similar, isGuess := strings.CutSuffix(hint, "?"); isGuess {
+			hint = similar + ", or " + shorter
+		} else {
+			hint = ", did you mean " + shorter
+		}
+	}
 	return usage.Errorf("unknown command %q%s (see %s --help)", args[0], hint,
 		cmd.CommandPath())
 }
