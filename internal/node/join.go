@@ -20,6 +20,7 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/member"
+	"github.com/kvorum/kvorum/internal/member/handshake"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
 	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -172,6 +173,9 @@ func (e joiner) addSelf(
 		return nil, 0, err
 	}
 	defer conn.Close()
+	if err := checkRelease(ctx, conn); err != nil {
+		return nil, 0, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, joinRequestTimeout)
 	defer cancel()
 	req := &pb.MemberAddRequest{PeerURLs: own, IsLearner: etcdLearner || e.Entry.Join.Learner}
@@ -201,6 +205,21 @@ func (e joiner) addSelf(
 	}
 	out := &bootstrap.Cluster{ID: cluster.ID, At: cluster.At, Members: membersOf(resp.Members)}
 	return out, resp.Member.GetID(), nil
+}
+
+// checkRelease rejects a cluster whose members this one would refuse as peers. That cluster could
+// otherwise promote it first, and have a voter that never votes.
+func checkRelease(ctx context.Context, conn *client.Client) error {
+	ctx, cancel := context.WithTimeout(ctx, joinRequestTimeout)
+	defer cancel()
+	status, err := conn.Status(ctx)
+	if err != nil {
+		return nil //nolint:nilerr // MemberAdd reports the same cause, with a remedy
+	}
+	if release := memberspb.VersionOf(status); handshake.IsOutdated(release) {
+		return &usage.Error{Err: handshake.OutdatedError(release)}
+	}
+	return nil
 }
 
 func (e joiner) otherClientURLs(cluster *bootstrap.Cluster) (urls []string) {

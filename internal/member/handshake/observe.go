@@ -24,7 +24,7 @@ func (h *Handshaker) Observe() (all []health.Observation) {
 		return append(all, health.Observation{
 			Code: health.Waiting,
 			Detail: "the release of " + strings.Join(names, ", ") + " is too old for this " +
-				"member: " + outdatedRemedy,
+				"member: roll back this member, and " + outdatedRemedy,
 		})
 	}
 	if names := h.mismatchedPeers(); len(names) > 0 && !h.Local.HasLeader() {

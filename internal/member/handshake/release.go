@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 	"sync"
 
 	"github.com/kvorum/kvorum/internal/util/wait"
@@ -17,12 +16,23 @@ const (
 	// is the feature level that it supports.
 	oldestRelease = "0.6.0"
 	oldestLevel   = 4
-	// outdatedPrefix matches the earlier releases that support oldestLevel too. Their handshake
-	// equals that of oldestRelease, so only their status identifies them.
-	outdatedPrefix = "0.5."
 
 	outdatedRemedy = "upgrade all members to " + oldestRelease + " first"
 )
+
+// IsOutdated reports whether a Kvorum release precedes oldestRelease. etcd and development builds
+// report no such release.
+func IsOutdated(release string) bool {
+	var minor int
+	_, err := fmt.Sscanf(release, "0.%d.", &minor)
+	return err == nil && 1 <= minor && minor <= 5
+}
+
+// OutdatedError returns the error for a member that may not join a cluster of such a release.
+func OutdatedError(release string) error {
+	return fmt.Errorf("the cluster runs Kvorum %s, which this release does not support: %s",
+		release, outdatedRemedy)
+}
 
 // releases tracks the peers that run a release before oldestRelease. The keys are member IDs.
 type releases struct{ outdated, querying sync.Map }
@@ -40,14 +50,15 @@ func (r *releases) record(id group.MemberID, outdated bool) {
 func (h *Handshaker) checkRelease(g transport.Greeting) error {
 	switch {
 	case g.Again:
-	case g.Level == oldestLevel:
+	case g.Level == oldestLevel: // 0.5.0 has the same handshake, so only its status identifies it
 		h.startReleaseQuery(g.From)
 	default:
 		h.releases.record(g.From, g.Level < oldestLevel)
 	}
 	if _, outdated := h.releases.outdated.Load(g.From); outdated {
 		return fmt.Errorf("member %s runs a Kvorum release before %s, which member %s does not "+
-			"support: %s", g.From, oldestRelease, h.Local.ID(), outdatedRemedy)
+			"support: roll back member %[3]s, and %s", g.From, oldestRelease, h.Local.ID(),
+			outdatedRemedy)
 	}
 	return nil
 }
@@ -64,7 +75,7 @@ func (h *Handshaker) startReleaseQuery(id group.MemberID) {
 		for {
 			// A peer that does not respond is admitted, because it may have been upgraded.
 			release, err := h.ReleaseOf(ctx, id)
-			h.releases.record(id, strings.HasPrefix(release, outdatedPrefix))
+			h.releases.record(id, IsOutdated(release))
 			waited := wait.For(ctx, h.Local.ElectionTimeout())
 			if !waited || err == nil || !h.Local.Connected(id) {
 				return
