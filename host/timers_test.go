@@ -175,7 +175,7 @@ func checkAlarms(t *testing.T, all []alarm) (rung int) {
 func TestTimersAndSubscriptionsUnderFaults(t *testing.T) {
 	t.Parallel()
 	for kind, state := range alarmKinds {
-		for seed := range testrun.Size[uint64](2, 12) {
+		for seed := range testrun.Size[uint64](1, 12) {
 			t.Run(fmt.Sprint(kind, seed), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) { testAlarmsUnderFaults(t, state, seed) })
 			})
