@@ -278,7 +278,7 @@ func (s *Survey) readDirectory(source *Source, path string) error {
 	s.locks = append(s.locks, dir)
 	if dir.IsHost() {
 		return usage.Errorf("%s belongs to an application built on package host: see "+
-			"docs/guides/raft-library-recovery.md", path)
+			"docs/guides/raft-library-operations.md", path)
 	}
 	if dir.Identity.Etcd.Following {
 		return usage.Errorf("%s belongs to a member that has not completed its migration from "+

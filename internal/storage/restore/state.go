@@ -57,7 +57,7 @@ func (s *State) Begin(at group.Index, term group.Term, from io.Reader) error {
 // library.
 var errCustomStateMachine = errors.New("this archive does not contain a Kvorum key-value store: " +
 	"it belongs to an application with a custom state machine, which can restore it with " +
-	"--restore-archive or host.Recall (see docs/guides/raft-library-recovery.md)")
+	"--restore-archive or host.Recall (see docs/guides/raft-library-operations.md)")
 
 // customMagics are the magic numbers that start the snapshots of custom state machines, in memory
 // (package replica) and on disk (package host).

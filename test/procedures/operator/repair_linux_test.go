@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// repair ends a sequence with the runbooks of disaster-recovery.md, or of raft-library-recovery.md
-// for a program on package host. All production machines must then form one healthy cluster, with
-// the writes of the copy that the operator has chosen.
+// repair ends a sequence with the runbooks of disaster-recovery.md, or of
+// raft-library-operations.md for a program on package host. All production machines must then form
+// one healthy cluster, with the writes of the copy that the operator has chosen.
 func (r *runner) repair() {
 	r.noteAll("repair")
 	r.repairMachines()
