@@ -63,7 +63,7 @@ func manualSections(t *testing.T) map[string]bool {
 
 // manualPages returns the pages that have procedures, relative to operationsDir.
 func manualPages(t *testing.T) []string {
-	pages := []string{"../reference/revocation.md"}
+	pages := []string{"../reference/tls.md"}
 	for _, pattern := range []string{"*.md", "*/*.md"} {
 		found, err := fs.Glob(os.DirFS(operationsDir), pattern)
 		harness.Must(t, err)

@@ -76,7 +76,7 @@ func (d *drill) enableAuthentication() {
 	d.recordContents()
 }
 
-// revokeCertificates follows reference/revocation.md#revocation-with-your-own-ca for a client and a
+// revokeCertificates follows reference/tls.md#revocation-with-your-own-ca for a client and a
 // former member.
 func revokeCertificates(d *drill) {
 	peerCA := certtest.LoadAuthority(d.T, d.Dir, d.prod("peer-ca"))
