@@ -1,7 +1,7 @@
 // Package console serves the web console at http://MEMBER:2379/console/, where users monitor and
 // administer a cluster and edit its keys. It also implements the JSON API under /console/v1/ that
-// the console and scripts use. docs/internals/console-api.md describes the endpoints, and authRows
-// in authtable_test.go lists who may call each of them.
+// the console and scripts use. README.md describes the endpoints, and authRows in
+// authtable_test.go lists who may call each of them.
 //
 // The page itself is public; its files come from the page directory and package webui. The
 // administrative actions (see handler.actions) require the root role and are rejected in read-only

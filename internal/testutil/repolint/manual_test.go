@@ -28,11 +28,11 @@ func TestConsoleRoutesAreDocumented(t *testing.T) {
 		}
 	}
 	served := submatches(`= dataPath \+ "([\w/-]+)"`, source.String())
-	_, table, _ := strings.Cut(readFile(t, "docs/internals/console-api.md"), "\n| Endpoint |")
+	_, table, _ := strings.Cut(readFile(t, "internal/api/console/README.md"), "\n| Endpoint |")
 	table, _, _ = strings.Cut(table, "\n\n")
 	documented := submatches("`([\\w/-]+)\\*?`", table)
 	if len(served) == 0 || !slices.Equal(served, documented) {
-		t.Errorf("the console serves\n%q\nbut docs/internals/console-api.md lists\n%q",
+		t.Errorf("the console serves\n%q\nbut internal/api/console/README.md lists\n%q",
 			served, documented)
 	}
 }

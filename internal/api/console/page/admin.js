@@ -1,4 +1,4 @@
-/** Helpers for the administrative actions; see docs/internals/console-api.md. */
+/** Helpers for the administrative actions; see ../README.md. */
 import { notify, writeButton } from './action.js';
 import { connection } from './connection.js';
 import { confirmAction } from './dialog.js';

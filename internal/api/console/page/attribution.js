@@ -7,7 +7,7 @@ import { shown } from './moments.js';
 import { failure } from './parts.js';
 
 /**
- * @typedef {object} Attribution see docs/internals/console-api.md
+ * @typedef {object} Attribution see ../README.md
  * @property {string} time
  * @property {string} [user]
  * @property {string} [certificate]

@@ -14,7 +14,7 @@ import { Polled } from './polled.js';
 
 /** @typedef {Record<string, any>} Row the load of a client, user or prefix, or of an interval */
 /**
- * @typedef {object} Top see docs/internals/console-api.md
+ * @typedef {object} Top see ../README.md
  * @property {boolean} restricted
  * @property {{member: string, error: string}[]} missing
  * @property {Row[]} clients

@@ -13,7 +13,7 @@ import { fromText } from './keytext.js';
 
 /**
  * @typedef {{id: string, connected: boolean, round_trip_ms: number, lost_messages: number}} Contact
- * @typedef {object} MemberView a member's status; see docs/internals/console-api.md
+ * @typedef {object} MemberView a member's status; see ../README.md
  * @property {string} id
  * @property {string} name
  * @property {string[]} peer_urls
@@ -98,7 +98,7 @@ const moveAfter = 1500;
 
 /** The URL of the member that served the page, including any path prefix of a proxy. */
 const home = new URL('..', location.href).href.replace(/\/$/, '');
-/** The header that carries a cluster's fingerprint; see docs/internals/console-api.md. */
+/** The header that carries a cluster's fingerprint; see ../README.md. */
 const clusterHeader = 'X-Kvorum-Cluster';
 /** How long a member may take to revoke a token before the page signs out anyway. */
 const signOutTimeout = 3000;

@@ -6,7 +6,7 @@
 /**
  * @typedef {import('./connection.js').Connection} Connection
  * @typedef {import('./connection.js').ClusterView} ClusterView
- * @typedef {{members: object[], conclusive: boolean}} CrossCheck see docs/internals/console-api.md
+ * @typedef {{members: object[], conclusive: boolean}} CrossCheck see ../README.md
  */
 
 /** How long another member may take to respond, in milliseconds. */

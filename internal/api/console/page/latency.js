@@ -11,7 +11,7 @@ import { clock, withUnit } from './format.js';
  * @property {Cause[]} notes
  * @property {{member: string, error: string, before?: string}[]} missing
  * @property {(Splits & {time: string})[]} timeline
- * @typedef {Splits & Explanation} Latency see docs/internals/console-api.md
+ * @typedef {Splits & Explanation} Latency see ../README.md
  * @typedef {object} Frame how the charts relate to the others of the view
  * @property {import('./chart.js').Axis} x
  * @property {number} offset how far the browser's clock is ahead, in milliseconds

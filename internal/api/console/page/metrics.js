@@ -7,7 +7,7 @@ import { h } from './element.js';
 import { Polled } from './polled.js';
 
 /** @typedef {import('./chart.js').Point} Point */
-/** @typedef {Record<string, any> & {at: number}} Sample see docs/internals/console-api.md */
+/** @typedef {Record<string, any> & {at: number}} Sample see ../README.md */
 /** @typedef {{name: string, error: string, offset: number, samples: Sample[]}} MemberMetrics */
 
 /** The time between samples, which is also the polling interval, in milliseconds. */

@@ -7,7 +7,7 @@ import { Polled } from './polled.js';
 
 /**
  * @typedef {{at: string, text: string, first_replaced?: number, last_replaced?: number}} RaftEvent
- * @typedef {object} Report see docs/internals/console-api.md
+ * @typedef {object} Report see ../README.md
  * @property {string} id
  * @property {string} name
  * @property {string} role

@@ -16,7 +16,7 @@ import { renderChanges, renderCounts } from './subtree.js';
 /** @typedef {import('./dialog.js').Values} Values */
 /** @typedef {{revert?: string, revision?: number, time?: Date}} Target */
 /**
- * @typedef {object} Result see docs/internals/console-api.md
+ * @typedef {object} Result see ../README.md
  * @property {number} revision
  * @property {number} [past_revision]
  * @property {{create?: number, update?: number, delete?: number}} counts
