@@ -23,12 +23,9 @@ import (
 // group run in order against one cluster.
 var runbookPages = [][]string{
 	{"production-checklist", "monitoring", "maintenance", "troubleshooting", "upgrades"},
-	{"snapshots", "recovery/restore-snapshot", "backup-and-restore", "recovery/point-in-time"},
+	{"recovery/restore-snapshot", "backup-and-restore", "recovery/point-in-time"},
 	{"authentication", "logical-clusters"},
-	{
-		"recovery/replace-member", "recovery/replace-member-manually", "recovery/quorum-loss",
-		"recovery/corrupt-alarm",
-	},
+	{"recovery/replace-member", "recovery/quorum-loss", "recovery/corrupt-alarm"},
 }
 
 // A shellBlock is a fenced sh block of a page. The words after "sh" on the opening fence, which
@@ -36,6 +33,7 @@ var runbookPages = [][]string{
 //
 //	on=a,b      run on each of these hosts in turn (default: a)
 //	lost=a,b    first kill the members on these hosts
+//	first       run before the other blocks of the group of pages
 //	background  continue with the next block, and wait for this one after that
 //	wait        retry until the block succeeds, as an operator would
 //	autopilot   run only if the cluster has autopilot
@@ -71,7 +69,7 @@ func readShellBlocks(t *testing.T, page string) []shellBlock {
 			}
 			for _, word := range words[1:] {
 				name, value, _ := strings.Cut(word, "=")
-				known := strings.Fields("on lost background wait autopilot local manual")
+				known := strings.Fields("on lost first background wait autopilot local manual")
 				if !slices.Contains(known, name) {
 					t.Fatalf("%s: unknown option %q", block.position, word)
 				}
@@ -260,10 +258,20 @@ func (c *exampleCluster) runBlock(b shellBlock) {
 	}
 }
 
-func (c *exampleCluster) runPage(page string) {
+func (c *exampleCluster) runPages(pages []string) {
+	var blocks []shellBlock
+	for _, page := range pages {
+		for _, b := range readShellBlocks(c.t, page) {
+			if b.has("first") {
+				blocks = slices.Insert(blocks, 0, b)
+			} else {
+				blocks = append(blocks, b)
+			}
+		}
+	}
 	var background sync.WaitGroup
 	defer background.Wait()
-	for _, b := range readShellBlocks(c.t, page) {
+	for _, b := range blocks {
 		if b.has("manual") || b.has("local") || b.has("autopilot") && !c.autopilot || c.t.Failed() {
 			continue
 		}
@@ -322,9 +330,7 @@ func testRunbook(t *testing.T, autopilot bool) {
 		groups.Go(func() {
 			t.Run(filepath.Base(pages[len(pages)-1]), func(t *testing.T) {
 				c := startExampleCluster(t, autopilot)
-				for _, page := range pages {
-					c.runPage(page)
-				}
+				c.runPages(pages)
 				if !t.Failed() {
 					c.mustRun("b", `test "$(kvorum get greeting)" = hello`)
 				}

@@ -44,8 +44,8 @@ func restoreSnapshot(d *drill) {
 	d.importSnapshot(backup)
 }
 
-// restoreRoot follows the same section with a snapshot file, or recovery/pod-restore-root.md. The
-// tenants keep their later writes.
+// restoreRoot follows the same section with a snapshot file, or
+// recovery/kubernetes.md#restore-only-the-root. The tenants keep their later writes.
 func restoreRoot(d *drill) {
 	d.install()
 	restore := func() { d.importSnapshot(d.path("root.db")) }
@@ -158,7 +158,7 @@ func (d *drill) backUpUnderLoad(backUp func()) {
 }
 
 // restoreAll runs a restore command on the empty voters, and starts the cluster. Of pods, only the
-// first is restored: see recovery/pod-restore.md.
+// first is restored: see recovery/kubernetes.md#restore-a-backup.
 func (d *drill) restoreAll(command ...string) {
 	d.restores++
 	command = append(command, "--yes", fmt.Sprint(reviveAccess, "=", d.undoesAccess))
@@ -352,7 +352,7 @@ func (d *drill) saveEachStore() {
 }
 
 // machineImages copies one stopped machine at a time, as a hypervisor's cold backup does, and
-// follows recovery/restore-images.md.
+// follows recovery/total-loss.md#restore-machine-images.
 func machineImages(d *drill) {
 	d.install()
 	var reverts []func()
@@ -400,8 +400,8 @@ func machineImages(d *drill) {
 	}
 }
 
-// acceptArchiveAhead follows recovery/archive-ahead.md, because the archive is newer than the
-// images.
+// acceptArchiveAhead follows recovery/point-in-time.md#the-archive-is-ahead-of-the-cluster, because
+// the archive is newer than the images.
 func (d *drill) acceptArchiveAhead() {
 	d.awaitArchive()
 	d.stop(d.Members...)

@@ -131,8 +131,8 @@ func recoverFromCopy(d *drill) {
 	d.rejoin(m)
 }
 
-// recoverSetAside follows recovery/old-copies.md. The survivor's data was set aside by mistake, and
-// any archive is older.
+// recoverSetAside follows recovery/quorum-loss.md#recover-from-an-old-copy. The survivor's data was
+// set aside by mistake, and any archive is older.
 func recoverSetAside(d *drill) {
 	d.install()
 	survivor := d.Members[d.voters-1]

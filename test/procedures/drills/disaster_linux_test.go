@@ -88,8 +88,8 @@ func (d *drill) rejoin(survivor *harness.Member) {
 // oneOf varies a procedure. In the simulation, the seed decides.
 func oneOf[T any](choices ...T) T { return choices[rand.N(len(choices))] }
 
-// salvage follows recovery/salvage.md. Either the database or the Raft log is damaged, and the
-// other one has every write.
+// salvage follows recovery/repair-database.md#salvage-the-last-copy. Either the database or the
+// Raft log is damaged, and the other one has every write.
 func salvage(d *drill) {
 	d.install()
 	survivor := d.Members[d.voters-1]
@@ -144,7 +144,7 @@ func recoverDuringJoin(d *drill) {
 	d.rejoin(survivor)
 }
 
-// oldMembersReturn follows recovery/old-members.md.
+// oldMembersReturn follows recovery/quorum-loss.md#old-members-after-a-recovery.
 func oldMembersReturn(d *drill) {
 	d.install()
 	survivor := d.Members[d.voters-1]
@@ -159,7 +159,8 @@ func oldMembersReturn(d *drill) {
 	d.rejoin(survivor)
 }
 
-// secondRecovery follows recovery/old-members.md after a second machine was recovered by mistake.
+// secondRecovery follows recovery/quorum-loss.md#old-members-after-a-recovery after a second
+// machine was recovered by mistake.
 func secondRecovery(d *drill) {
 	d.install()
 	mistaken, kept := d.Members[1], d.Members[2]
@@ -200,8 +201,8 @@ func (d *drill) recoverOn(m *harness.Member, flags ...string) {
 	d.run(slices.Concat([]string{"recover"}, d.args(m), m.Flags, flags)...)
 }
 
-// recoverPod follows recovery/pod-quorum-loss.md. The kubelet has already restarted the pods that
-// have lost their volumes.
+// recoverPod follows recovery/kubernetes.md#loss-of-quorum. The kubelet has already restarted the
+// pods that have lost their volumes.
 func (d *drill) recoverPod(survivor *harness.Member, flags ...string) {
 	for _, m := range append([]*harness.Member{survivor}, d.Others(survivor)...) {
 		if !m.Running() {

@@ -46,7 +46,8 @@ func replaceMachine(d *drill) {
 	d.replaceManually(next)
 }
 
-// replaceManually follows recovery/replace-member-manually.md for an empty machine.
+// replaceManually follows recovery/replace-member.md#replace-a-member-manually for an empty
+// machine.
 func (d *drill) replaceManually(m *harness.Member) {
 	if isLearner(m) { // as in the help of "member replace"
 		d.admin("member", "remove", m.Name)

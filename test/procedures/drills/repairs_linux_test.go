@@ -78,7 +78,7 @@ func corruptAlarm(d *drill) {
 	d.admin("alarm", "disarm")
 }
 
-// crashLoop follows recovery/pod-replace.md#pod-in-crashloopbackoff.
+// crashLoop follows recovery/kubernetes.md#pod-in-crashloopbackoff.
 func crashLoop(d *drill) {
 	d.install()
 	m := d.Members[d.voters-1]
@@ -184,7 +184,7 @@ func lostArchive(d *drill) {
 	d.verifyArchive()
 }
 
-// mergeKeys follows recovery/merge-keys.md.
+// mergeKeys follows recovery/history-conflict.md#merge-keys.
 func mergeKeys(d *drill) {
 	d.install()
 	d.awaitWritable() // updates the IDs of the stores
