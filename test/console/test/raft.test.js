@@ -1,6 +1,6 @@
 /**
  * Runs the commands of docs/concepts/raft.md, and checks the Log view at each of its pictures.
- * With $PICTURES, it saves those pictures, and the README's animation.
+ * With $PICTURES, it saves those pictures, and the animation that repeats three of them.
  */
 import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -141,7 +141,7 @@ test('the manual stages each scene, and the view agrees with the data directorie
   const frames = [];
   for (const [, commands, name] of manual.matchAll(/```sh\n([^`]*)\n```|\(raft\/(\w+)\.png\)/g)) {
     for (const line of commands?.split('\n') ?? []) await run(line);
-    if (!name) continue;
+    if (!name || name === 'animation') continue;
     await scenes[name](page);
     seen.push(name);
     if (name === 'overwritten') assert.deepEqual(await violationsOf(page), []);
