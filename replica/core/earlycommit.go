@@ -16,8 +16,8 @@ import (
 // A client may then see an entry before the leader knows that it is committed. Every read index
 // therefore covers the highest index that the leader has reported (invariant R33).
 //
-// docs/internals/decisions/0016-early-commit.md has the safety argument. The message reuses a type
-// that Raft never sends between nodes, and that a release without the extension rejects.
+// docs/internals/raft-extensions.md has the safety argument. The message reuses a type that Raft
+// never sends between nodes, and that a release without the extension rejects.
 const MsgDurable = raftpb.MsgCheckQuorum
 
 // termIndex identifies an entry that was appended in the given term.
