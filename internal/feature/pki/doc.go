@@ -14,7 +14,7 @@
 //   - Whenever its lists or its CAs have changed, until the peer has responded.
 //   - Once a minute, which covers a peer that has been replaced or reconfigured.
 //
-// A revocation never costs the quorum. The peer port admits a running voter with a revoked
+// A revocation never costs the root's quorum. The peer port admits a running voter with a revoked
 // certificate until a majority of the voters works without it. The client ports make no exception.
 // With --peer-crl-file alone, the messages have no lists, and only serve that protection.
 //
