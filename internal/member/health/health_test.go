@@ -507,6 +507,26 @@ func FuzzFacts(f *testing.F) {
 var writeDocs = flag.Bool("write-docs", false,
 	"write the codes in docs/reference/health.md instead of comparing them")
 
+// referenceEntry returns the list item of a code in docs/reference/health.md.
+func referenceEntry(r row) string {
+	scope, remedy := string(r.scope), r.remedy
+	if r.effects&tenantsOwn != 0 {
+		scope += "¹"
+	}
+	if r.command != "" {
+		name, _, _ := strings.Cut(r.command, " {")
+		remedy += ` ("` + name + `")`
+	}
+	sentence := func(s string) string { return strings.ToUpper(s[:1]) + s[1:] + "." }
+	message := sentence(strings.TrimSuffix(r.message, ": {detail}"))
+	text := fmt.Sprintf(`"%s" (%s): %s %s`, r.code, scope, message, sentence(remedy))
+	text = strings.NewReplacer("{member}", "MEMBER", "{peer}", "PEER", "{detail}.", "…",
+		"{detail}", "…", `"`, "`", " {config}", "").Replace(text)
+	text = regexp.MustCompile("`(.*?)`|(--[a-z-]+)").ReplaceAllString(text, "`$1$2`")
+	wrapped := regexp.MustCompile(`(.{1,98})(?: |$)`).ReplaceAllString(text, "  $1\n")
+	return "- " + strings.TrimLeft(wrapped, " ")
+}
+
 func TestFindingsAreDocumented(t *testing.T) {
 	const path, heading = "../../../docs/reference/health.md", "\n## Codes\n"
 	data, err := os.ReadFile(path)
@@ -515,23 +535,14 @@ func TestFindingsAreDocumented(t *testing.T) {
 	}
 	page := strings.ReplaceAll(string(data), "\r\n", "\n")
 	want, _, _ := strings.Cut(page, heading)
-	want += heading + "\n| Code | Severity | Scope | Message | Remedy |\n|---|---|---|---|---|\n"
-	markdown := func(text string) string {
-		text = strings.NewReplacer("{member}", "MEMBER", "{peer}", "PEER", "{detail}", "…",
-			`"`, "`", " {config}", "").Replace(text)
-		return regexp.MustCompile("`(.*?)`|(--[a-z-]+)").ReplaceAllString(text, "`$1$2`")
-	}
-	for _, r := range table {
-		severity, remedy := string(r.severity), r.remedy
-		if r.effects&tenantsOwn != 0 {
-			severity += "¹"
+	want += heading + "\nEach entry has the code, the scope, the message and the remedy.\n"
+	for _, severity := range []Severity{Critical, Error, Warning} {
+		want += fmt.Sprintf("\n### Severity `%s`\n\n", severity)
+		for _, r := range table {
+			if r.severity == severity {
+				want += referenceEntry(r)
+			}
 		}
-		if r.command != "" {
-			name, _, _ := strings.Cut(r.command, " {")
-			remedy += ` ("` + name + `")`
-		}
-		want += fmt.Sprintf("| `%s` | %s | %s | %s | %s |\n", r.code, severity, r.scope,
-			markdown(r.message), markdown(remedy))
 	}
 	want += "\n¹ The root reports this finding of a logical cluster as a warning.\n"
 	if *writeDocs {

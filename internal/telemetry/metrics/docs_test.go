@@ -20,10 +20,23 @@ import (
 )
 
 var writeDocs = flag.Bool("write-docs", false,
-	"write the tables of docs/reference/metrics.md instead of comparing them")
+	"write the lists of docs/reference/metrics.md instead of comparing them")
 
-// referenceRows returns the row of docs/reference/metrics.md for each metric.
-func referenceRows(t *testing.T) map[string]string {
+// listItem matches the item of a metric in docs/reference/metrics.md, and captures its name.
+var listItem = regexp.MustCompile("(?m)^- `([a-z_]+)`.*\n(?:  .*\n)*")
+
+// formatItem returns the list item of a metric. Only Kvorum's own metrics have a description.
+func formatItem(name, kind, help string) string {
+	text := fmt.Sprintf("`%s` (%s)", name, kind)
+	if strings.HasPrefix(name, "kvorum_") {
+		text += ": " + help
+	}
+	wrapped := regexp.MustCompile(`(.{1,98})(?: |$)`).ReplaceAllString(text, "  $1\n")
+	return "- " + strings.TrimLeft(wrapped, " ")
+}
+
+// referenceItems returns the list item of each metric.
+func referenceItems(t *testing.T) map[string]string {
 	t.Helper()
 	m := exercised(t)
 	m.Handler() // registers the handler's own metrics
@@ -48,7 +61,7 @@ func referenceRows(t *testing.T) map[string]string {
 		s.logicalMembers(map[string]*clusterspb.LogicalMember{"a": {}})
 	})
 
-	rows := make(map[string]string)
+	items := make(map[string]string)
 	served := prometheus.Gatherers{m.gatherer(nil, false)}
 	for _, g := range []prometheus.Gatherer{served, optional} {
 		families, err := g.Gather()
@@ -64,15 +77,15 @@ func referenceRows(t *testing.T) map[string]string {
 			if len(labels) > 0 {
 				kind += " by " + strings.Join(labels, ", ")
 			}
-			rows[f.GetName()] = fmt.Sprintf("| `%s` | %s | %s |", f.GetName(), kind, f.GetHelp())
+			items[f.GetName()] = formatItem(f.GetName(), kind, f.GetHelp())
 		}
 	}
-	return rows
+	return items
 }
 
 // TestMetricsAreDocumented generates the type, the labels and the description of each metric in
 // docs/reference/metrics.md. The page determines only the order and the sections, so to document a
-// metric, add a row with its name and run make generate.
+// metric, add an item with its name and run make generate.
 func TestMetricsAreDocumented(t *testing.T) {
 	const path, leftOut = "../../../docs/reference/metrics.md", "\n## Left out\n"
 	data, err := os.ReadFile(path)
@@ -80,20 +93,19 @@ func TestMetricsAreDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	page, rest, _ := strings.Cut(strings.ReplaceAll(string(data), "\r\n", "\n"), leftOut)
-	rows := referenceRows(t)
-	want := regexp.MustCompile(tableRow.String()+".*").ReplaceAllStringFunc(page,
-		func(row string) string {
-			name := tableRow.FindStringSubmatch(row)[1]
-			generated, ok := rows[name]
-			if !ok {
-				t.Fatalf("docs/reference/metrics.md has %s, which is not served", name)
-			}
-			delete(rows, name)
-			return generated
-		})
-	for name := range rows {
+	items := referenceItems(t)
+	want := listItem.ReplaceAllStringFunc(page, func(item string) string {
+		name := listItem.FindStringSubmatch(item)[1]
+		generated, ok := items[name]
+		if !ok {
+			t.Fatalf("docs/reference/metrics.md has %s, which is not served", name)
+		}
+		delete(items, name)
+		return generated
+	})
+	for name := range items {
 		if !strings.HasPrefix(name, "go_") && !strings.HasPrefix(name, "process_") {
-			t.Errorf("docs/reference/metrics.md lacks %s: add a row, and run make generate", name)
+			t.Errorf("docs/reference/metrics.md lacks %s: list it, and run make generate", name)
 		}
 	}
 	if *writeDocs {

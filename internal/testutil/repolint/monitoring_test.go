@@ -73,7 +73,7 @@ func TestMonitoringUsesDocumentedMetrics(t *testing.T) {
 	}
 }
 
-// documentedMetrics returns the names in the tables of exported metrics.
+// documentedMetrics returns the names in the lists of exported metrics.
 func documentedMetrics(t *testing.T) (names []string) {
 	t.Helper()
 	served, _, found := strings.Cut(readFile(t, "docs/reference/metrics.md"), "## Left out")
@@ -81,7 +81,7 @@ func documentedMetrics(t *testing.T) (names []string) {
 		t.Fatal("docs/reference/metrics.md has no section on omitted metrics")
 	}
 	for line := range strings.Lines(served) {
-		if name, ok := strings.CutPrefix(line, "| `"); ok {
+		if name, ok := strings.CutPrefix(line, "- `"); ok {
 			name, _, _ = strings.Cut(name, "`")
 			names = append(names, name)
 		}
