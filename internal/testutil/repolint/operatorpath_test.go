@@ -11,7 +11,7 @@ const (
 	manualIndex = "docs/README.md"
 	// maxPathWords limits the operator's path. Words are counted as by "wc -w", so commands and
 	// the borders of tables count too.
-	maxPathWords = 25_000
+	maxPathWords = 20_000
 )
 
 // operatorPath returns the pages that the manual's index lists for installing, operating and
