@@ -101,7 +101,8 @@ type Log struct {
 	// Truncated is the last entry that a truncation in these segments has discarded, or 0.
 	Truncated uint64
 	// LastTerm is the term of the last entry. Of two logs, the one with the higher LastTerm is more
-	// up to date; if the terms are equal, the longer one is.
+	// up to date; if the terms are equal, the longer one is. Without a majority of the logs, the
+	// most up-to-date one can still lack entries up to another's Commit.
 	LastTerm uint64
 	// Term, Vote and Commit are the last recorded hard state.
 	Term, Vote, Commit uint64
