@@ -21,6 +21,11 @@ import (
 //	mark = (term, index) <─────────────────────────── mark = end of the term
 //	            leader:    release (witnesslead.go)
 //
+// Early commit and the reads that one follower confirms need a quorum of two members, so they never
+// count a witness. Fast failover applies only if the surviving members are a quorum without it.
+// Leadership is never transferred to a witness, but a leader with a stalled disk counts a released
+// one toward its successor's quorum. A wiped member has no configuration, and so never campaigns.
+//
 // docs/internals/decisions/0022-witness.md has the safety argument.
 type witnesses struct {
 	list []*witness

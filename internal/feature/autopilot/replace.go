@@ -200,6 +200,7 @@ func (c Cluster) MayReplace(old store.Member) error {
 				"\"kvorum member remove %[2]s\"", ErrInProgress, m.ID, m.Name)
 		}
 	}
+	// The two times can come from different members, so skew can shorten or double one interval.
 	// The absolute value keeps a clock that was far ahead from blocking all later replacements.
 	last := c.State.Last
 	if wait := c.wait(old.Name); last.New != 0 && c.Now.Sub(last.Time).Abs() < wait {

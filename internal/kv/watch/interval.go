@@ -36,6 +36,8 @@ func (iv interval) keys() (key, end []byte) {
 // interval (Seidel and Aragon, "Randomized Search Trees"), in which each node records the greatest
 // end in its subtree (Cormen et al., section 17.3). Priorities are hashes of the intervals, so the
 // shape of a tree does not depend on the order of operations.
+//
+// A B-tree of range boundaries would store a watcher of all keys in every segment.
 type intervals struct {
 	root *node
 	seed maphash.Seed

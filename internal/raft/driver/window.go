@@ -34,6 +34,10 @@ const (
 // ones. Only a sustained stream of batches is paced, in proportion to the queueing delay. While the
 // queueing delay dominates and many requests are outstanding, the window is closed: one batch is in
 // flight at a time, and group commit makes it large.
+//
+// Network jitter counts as queueing delay, and can add up to maxPaceInterval. Simpler signals fail:
+// the lowest batch latency as the floor mistakes a permanently busy CPU for a slow network, and the
+// process's CPU usage does not show that another member or a local client is the bottleneck.
 type window struct {
 	group groupCommit
 	// due is the time at which a waiting batch must be reconsidered, or zero.

@@ -1,6 +1,6 @@
 // Package etcdsnap reads and writes etcd snapshot files, which are bbolt databases.
 // Maintenance.Snapshot sends this format, etcdutl reads it, and an etcd member uses it for its
-// database. The format is described in docs/internals/formats/etcd-snapshot.md.
+// database. page.go has the layout, and docs/internals/formats/etcd-snapshot.md Kvorum's additions.
 //
 // # Writing
 //

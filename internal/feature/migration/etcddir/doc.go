@@ -1,6 +1,6 @@
 // Package etcddir reads and writes the data directory of an etcd 3.5 to 3.7 member: the write-ahead
-// log (WAL) and the database that matches it. The formats are described in
-// docs/internals/formats/etcd-data-directory.md.
+// log (WAL) and the database that matches it. record.go has the WAL's framing, and
+// docs/internals/formats/etcd-data-directory.md the rules of a migration.
 //
 //	DIR/member/snap/db                                       the database; see etcdsnap
 //	DIR/member/snap/0000000000004e21.snap.db                 a received, uninstalled snapshot

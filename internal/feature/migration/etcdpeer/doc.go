@@ -1,6 +1,7 @@
 // Package etcdpeer implements the peer HTTP protocol of etcd 3.5 to 3.7, so that a Kvorum member
-// can take part in an etcd cluster during a rolling migration. The protocol is described in
-// docs/internals/formats/etcd-peer-protocol.md.
+// can take part in an etcd cluster during a rolling migration. transport.go has the paths and
+// headers, and codec.go the frames. docs/internals/formats/etcd-peer-protocol.md lists the limits
+// and the differences from an etcd member.
 //
 // Transport exchanges Raft messages and snapshots. Client makes the other requests: versions,
 // members, lease renewals and learner promotions.
