@@ -58,6 +58,8 @@ func StreamOutput(path string, mode fs.FileMode, write func(io.Writer) error) er
 	target, ok := FollowLinks(path)
 	old, err := os.Stat(path)
 	switch {
+	case !ok && err == nil && old.Mode().IsRegular() && old.Size() > 0:
+		return overwriteWhenComplete(path, write)
 	case !ok, err == nil && !old.Mode().IsRegular():
 		f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, mode)
 		if err != nil {
@@ -77,12 +79,7 @@ func StreamOutput(path string, mode fs.FileMode, write func(io.Writer) error) er
 	err = replaceOutput(target, write, mode, old)
 	if old != nil && (diskerr.Of(err) == diskerr.Denied || errors.Is(err, syscall.EBUSY) ||
 		errors.Is(err, errors.ErrUnsupported)) {
-		// The file is writable, but cannot be replaced. It must not change if write fails.
-		var complete overwriteBuffer
-		if err := write(&complete); err != nil {
-			return err
-		}
-		return overwrite(path, complete)
+		return overwriteWhenComplete(path, write)
 	}
 	if named, ok := errors.AsType[*fs.PathError](err); ok {
 		named.Path = path // the temporary name means nothing to the user
@@ -116,6 +113,15 @@ func replaceOutput(
 		return err
 	}
 	return Rename(vfs.Default, temp, path)
+}
+
+// overwriteWhenComplete writes a file that cannot be replaced. It must not change if write fails.
+func overwriteWhenComplete(path string, write func(io.Writer) error) error {
+	var complete overwriteBuffer
+	if err := write(&complete); err != nil {
+		return err
+	}
+	return overwrite(path, complete)
 }
 
 // maxOverwriteBytes limits the output for a file that cannot be replaced.

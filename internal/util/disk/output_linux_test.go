@@ -2,6 +2,7 @@ package disk
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -73,4 +74,24 @@ func TestOutputKeepsLinksModeAndDescriptors(t *testing.T) {
 	if info, _ := f.Stat(); info.Mode() != 0o664 || info.Size() != int64(len("redirected")) {
 		t.Errorf("the open file has mode %v and %d bytes", info.Mode(), info.Size())
 	}
+}
+
+func TestFailedOutputKeepsFileBehindDescriptor(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "out")
+	if err := os.WriteFile(path, []byte("old"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	err = StreamOutput(fmt.Sprint("/dev/fd/", f.Fd()), 0o600, func(w io.Writer) error {
+		_, _ = io.WriteString(w, "partial")
+		return io.ErrUnexpectedEOF
+	})
+	if err != io.ErrUnexpectedEOF {
+		t.Errorf("got %v, want the error of the output", err)
+	}
+	wantContent(t, path, "old")
 }
