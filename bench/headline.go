@@ -27,6 +27,7 @@ const (
 	lightName       = "light"
 	manyKeysName    = "manykeys"
 	manyCoresName   = "manycores"
+	undoName        = "undo"
 )
 
 const (
@@ -37,7 +38,7 @@ const (
 // headlineParts lists the parts of headlineCommand. Each takes less than ten minutes on two cores.
 func headlineParts() (all []part) {
 	add := func(name, help string, measure func(context.Context, *session) error) {
-		all = append(all, part{name, help, measure, headlineFile})
+		all = append(all, part{name: name, help: help, measure: measure})
 	}
 	add(apiServerName, "requests and failover through a Kubernetes API server", measureAPIHeadline)
 	add(toolPutName, "etcd's benchmark tool with 1000 clients", measureToolPut)
@@ -48,6 +49,7 @@ func headlineParts() (all []part) {
 	add(lightName, "memory: "+lightFootprint.title, lightFootprint.measure)
 	add(manyKeysName, "one member with a million small keys", measureManyKeys)
 	add(manyCoresName, "the estimate for machines with many cores", measureManyCores)
+	add(undoName, "undo 1000 keys among a million, from the store and the archive", measureUndo)
 	return all
 }
 
@@ -93,8 +95,9 @@ func parseHeadline(args []string, stderr io.Writer) (o productionOptions, err er
 	if o.parts == nil {
 		o.parts = headlineParts()
 	}
-	o.write = !o.quick
+	o.file = headlineFile
 	if o.quick {
+		o.file = ""
 		o.runs = 1
 		o.patience = 0
 		o.steady = 2 * time.Second

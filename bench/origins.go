@@ -14,18 +14,13 @@ func (f facts) environment() string {
 	return fmt.Sprintf("etcd %s, %s, %d cores", f.Etcd, f.CPU, f.Cores)
 }
 
-// checkOrigin returns an error unless new results may share a table with r. A commit has only one
-// environment, and only the headline results may mix commits.
+// checkOrigin returns an error unless new results may share the headline table with r. A commit has
+// only one environment.
 func (r results) checkOrigin(now facts) error {
-	stored := r.Facts
-	conflicts := !r.empty()
-	if r.file == headlineFile {
-		stored, conflicts = r.Origins[now.Commit]
-	}
-	if conflicts && (stored.Commit != now.Commit || stored.environment() != now.environment()) {
-		return fmt.Errorf("%s is from commit %s, %s, but this run has commit %s, %s: rerun all "+
-			"of its parts with --new-table", r.file, stored.Commit, stored.environment(),
-			now.Commit, now.environment())
+	stored, measured := r.Origins[now.Commit]
+	if measured && stored.environment() != now.environment() {
+		return fmt.Errorf("%s has commit %s with %s, but this run has %s: rerun all of its parts "+
+			"with --new-table", r.file, now.Commit, stored.environment(), now.environment())
 	}
 	return nil
 }

@@ -13,69 +13,34 @@ const (
 	proseColumns    = 100
 )
 
-// figure selects a result for the performance page.
-type figure struct {
-	// An empty metric selects all results of the part.
+// claim is a bullet of the README's introduction.
+type claim struct {
 	part, metric string
-	inREADME     bool
-	// claim, if set, is a bullet of the README's introduction, with verbs for Kvorum's value and
-	// etcd's. If Kvorum is not better, the figure goes into the README's table instead.
-	claim string
+	text         func(line) string
 }
 
-// figures lists the results in the order of the pages. Of two that match a line, the first counts.
-var figures = []figure{
-	{part: apiServerName, metric: apiPauseMetric, inREADME: true,
-		claim: "**Faster failover.** When the leader's process is killed, Kubernetes' writes " +
-			"pause for %s ms instead of %s ms. After a power loss, both systems wait for the " +
-			"election timeout."},
-	{part: apiServerName, metric: apiListMetric, inREADME: true,
-		claim: "**Faster Kubernetes reads.** A small consistent list takes %s ms instead of " +
-			"%s ms."},
-	{part: apiServerName, metric: apiGetMetric},
-	{part: apiServerName, metric: apiCreateMetric},
-	{part: apiServerName, metric: apiEventMetric},
-	{part: toolPutName, metric: rateMetric, inREADME: true,
-		claim: "**More throughput.** With 1,000 clients, etcd's `benchmark put` makes %s durable " +
-			"puts a second instead of %s."},
-	{part: toolPutName},
-	{part: latencyName, metric: p50Metric, inREADME: true},
-	{part: latencyName, metric: p99Metric},
-	{part: compactionsName, metric: p50Metric, inREADME: true},
-	{part: compactionsName},
-	{part: listsName, inREADME: true},
-	{part: uncachedName, inREADME: true},
-	{part: lightName, inREADME: true},
-	{part: manyKeysName, metric: manyKeysRestartMetric, inREADME: true},
-	{part: manyKeysName, metric: manyKeysPeakMetric, inREADME: true},
-	{part: manyKeysName, metric: manyKeysGetP99Metric, inREADME: true},
-	{part: manyKeysName},
-	{part: manyCoresName, metric: manyCoresMetric, inREADME: true},
-	{part: manyCoresName},
+var claims = []claim{
+	{toolPutName, rateMetric, func(l line) string {
+		ratios := l.ratiosOfRuns()
+		return fmt.Sprintf("**%.1f to %.1f times as many durable puts** a second, in %d runs of "+
+			"etcd's own benchmark.", slices.Min(ratios), slices.Max(ratios), len(ratios))
+	}},
+	{apiServerName, apiListMetric, func(l line) string {
+		return fmt.Sprintf("**%s ms instead of %s ms** for a small consistent list in Kubernetes.",
+			l.value(kvorumName, false), l.value(etcdName, false))
+	}},
+	{undoName, undoToTime + ", s", func(l line) string {
+		return fmt.Sprintf("**%s s to undo** a change of 1,000 keys among a million.",
+			l.value(kvorumName, false))
+	}},
 }
 
-func (f figure) matches(l line) bool {
-	return f.part == l.Part && (f.metric == "" || f.metric == l.Metric)
-}
-
-// figureOf returns the figure that selects a line.
-func figureOf(l line) (figure, bool) {
-	i := slices.IndexFunc(figures, func(f figure) bool { return f.matches(l) })
-	if i < 0 {
-		return figure{}, false
+// ratiosOfRuns divides each of Kvorum's runs by the run of etcd that alternated with it.
+func (l line) ratiosOfRuns() (ratios []float64) {
+	for i, value := range l.Values[kvorumName] {
+		ratios = append(ratios, value/l.Values[etcdName][i])
 	}
-	return figures[i], true
-}
-
-// shownLines returns the figures that were measured on both systems, in the order of the parts.
-func (r results) shownLines() []line {
-	shown := slices.DeleteFunc(r.allLines(), func(l line) bool {
-		_, selected := figureOf(l)
-		_, measured := l.ratio()
-		return !selected || !measured
-	})
-	sortByPart(shown, headlineParts())
-	return shown
+	return ratios
 }
 
 // wins reports whether Kvorum's value is better than etcd's.
@@ -87,72 +52,34 @@ func (l line) wins() bool {
 	return ratio < 1
 }
 
-// readmeLines divides the README's figures between its introduction and its table.
-func (r results) readmeLines() (claims, table []line) {
-	for _, l := range r.shownLines() {
-		f, _ := figureOf(l)
-		if f.claim != "" && l.wins() {
-			claims = append(claims, l)
-		} else if f.inREADME {
-			table = append(table, l)
-		}
-	}
-	return claims, table
-}
-
 // headlineSections returns the generated parts of the pages.
 func (r results) headlineSections() []section {
-	claims, table := r.readmeLines()
-	shown := r.shownLines()
+	lines := r.allLines()
+	sortByPart(lines)
 	return []section{
-		{"README.md", marksNamed("claims"), r.claims(claims)},
-		{"README.md", marksNamed("headline"), r.sources(table, r.brief) + r.table(table, false)},
-		{performancePage, marksNamed("summary"), r.sources(shown, r.setup) + r.table(shown, false)},
-		{"bench/RESULTS.md", marksNamed("headline"),
-			r.sources(r.allLines(), r.setup) + r.table(r.allLines(), true)},
+		{"README.md", marksNamed("claims"), r.claims()},
+		{performancePage, marksNamed("summary"), r.sources(lines) + r.table(lines)},
 	}
 }
 
 // claims renders the bullets of the README's introduction.
-func (r results) claims(lines []line) string {
-	if len(lines) == 0 {
-		return ""
-	}
-	commits := commitsOf(lines)
-	intro := "[Measured](" + performancePage + ") against etcd"
-	if len(commits) == 1 {
-		intro += ", with " + r.build(commits[0])
-	}
-	text := wrap(intro+":", "") + "\n"
-	for _, l := range lines {
-		f, _ := figureOf(l)
-		bullet := fmt.Sprintf("- "+f.claim, withCommas(l.value(kvorumName, false)),
-			withCommas(l.value(etcdName, false)))
-		if len(commits) > 1 {
-			bullet += " Measured with " + r.build(l.Commit) + "."
+func (r results) claims() (text string) {
+	for _, c := range claims {
+		for _, l := range r.Lines {
+			if l.Part == c.part && l.Metric == c.metric {
+				text += wrap("- "+c.text(l), "  ")
+			}
 		}
-		text += wrap(bullet, "  ")
 	}
 	return text
-}
-
-func (r results) build(commit string) string {
-	return fmt.Sprintf("Kvorum %s at commit %s", r.Origins[commit].Version, commit)
-}
-
-// brief describes the measurements of a commit in the README.
-func (r results) brief(commit string) string {
-	f := r.Origins[commit]
-	return fmt.Sprintf("%s and etcd %s ran on one machine with %d cores, together with the load "+
-		"generator, and with fsync on.%s", r.build(commit), f.Etcd, f.Cores, f.throttling())
 }
 
 // setup describes the measurements of a commit in full.
 func (r results) setup(commit string) string {
 	f := r.Origins[commit]
-	text := fmt.Sprintf("%s and etcd %s were measured on %s: %s, %d cores, %d MiB, Linux %s, %s, "+
-		"%s. A synced 4 KiB write took %.0f µs.", r.build(commit), f.Etcd, f.Date, f.CPU, f.Cores,
-		f.MemoryMiB, f.Kernel, f.FileSystem, f.Go, f.Sync.Seconds()*1e6)
+	text := fmt.Sprintf("Kvorum %s at commit %s and etcd %s were measured on %s: %s, %d cores, "+
+		"%d MiB, Linux %s, %s, %s. A synced 4 KiB write took %.0f µs.", f.Version, commit, f.Etcd,
+		f.Date, f.CPU, f.Cores, f.MemoryMiB, f.Kernel, f.FileSystem, f.Go, f.Sync.Seconds()*1e6)
 	if f.APIServer != "" {
 		text += " The API server was kube-apiserver " + f.APIServer + "."
 	}
@@ -168,16 +95,16 @@ func (f facts) throttling() string {
 }
 
 // sources renders a paragraph for each commit of the lines.
-func (r results) sources(lines []line, describe func(commit string) string) (text string) {
+func (r results) sources(lines []line) (text string) {
 	for _, commit := range commitsOf(lines) {
-		text += wrap(describe(commit), "") + "\n"
+		text += wrap(r.setup(commit), "") + "\n"
 	}
 	return text
 }
 
-// table renders lines, optionally with the range of the runs. A ratio is bold unless Kvorum wins.
+// table renders lines with the range of the runs. A ratio is bold unless Kvorum wins.
 // If the lines mix commits, each row names its own.
-func (r results) table(lines []line, ranges bool) string {
+func (r results) table(lines []line) string {
 	if len(lines) == 0 {
 		return ""
 	}
@@ -193,7 +120,7 @@ func (r results) table(lines []line, ranges bool) string {
 			condition = ""
 		}
 		cells := []string{
-			condition, l.Metric, l.value(kvorumName, ranges), l.value(etcdName, ranges),
+			condition, l.Metric, l.value(kvorumName, true), l.value(etcdName, true),
 			l.ratioCell(),
 		}
 		if mixed {

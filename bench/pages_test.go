@@ -5,7 +5,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 )
@@ -67,8 +66,7 @@ func TestPagesNameTheCommitOfEachFigure(t *testing.T) {
 	now := facts{Version: "2.0.0", Commit: "bbb"}
 
 	err := repo.publish(old, apiServerName, apiPauseMetric, 70, 1600)
-	repo.expect(err, "README.md", "with Kvorum 1.0.0 at commit aaa:", "70 ms instead of 1,600 ms",
-		"!throughput")
+	repo.expect(err, performancePage, "Kvorum 1.0.0 at commit aaa and etcd")
 
 	old.APIServer = ""
 	err = repo.publish(old, lightName, anonMetric, 30, 20)
@@ -77,12 +75,10 @@ func TestPagesNameTheCommitOfEachFigure(t *testing.T) {
 
 	err = repo.publish(now, toolPutName, rateMetric, 12000, 6000)
 	repo.expect(err, performancePage, "| 2.00× | 2.0.0, bbb |", "| **1.50×** | 1.0.0, aaa |")
-	repo.expect(err, "README.md", "timeout. Measured with Kvorum 1.0.0 at commit aaa.",
-		"instead of 6,000. Measured with Kvorum 2.0.0 at commit bbb.")
 
 	err = errors.Join(repo.publish(now, apiServerName, apiPauseMetric, 60, 1500),
 		repo.publish(now, lightName, anonMetric, 25, 20))
-	for _, page := range []string{"README.md", performancePage, "bench/RESULTS.md", headlineFile} {
+	for _, page := range []string{performancePage, headlineFile} {
 		repo.expect(err, page, "bbb", "!aaa", "!Version and commit")
 	}
 
@@ -92,33 +88,22 @@ func TestPagesNameTheCommitOfEachFigure(t *testing.T) {
 	}
 }
 
-func TestALostClaimMovesToTheTable(t *testing.T) {
+func TestREADMEHasTheRangeOfThePutRate(t *testing.T) {
 	repo := newPagesRepo(t, headlineFile)
-	err := repo.publish(facts{Commit: "aaa"}, toolPutName, rateMetric, 3000, 6000)
-	repo.expect(err, "README.md", "!More throughput", "| 3000 | 6000 | **0.50×** |")
-}
-
-func TestEveryHeadlinePartHasAFigure(t *testing.T) {
-	var measured, shown []string
-	for _, p := range headlineParts() {
-		measured = append(measured, p.name)
-	}
-	for _, f := range figures {
-		shown = append(shown, f.part)
-	}
-	shown = slices.Compact(shown)
-	if !slices.Equal(measured, shown) {
-		t.Errorf("the parts are %q, but the pages show %q", measured, shown)
-	}
+	measured := results{file: headlineFile, Lines: []line{{
+		Part: toolPutName, Metric: rateMetric, Format: "%.0f",
+		Values: map[string][]float64{kvorumName: {300, 100, 500}, etcdName: {100, 200, 250}},
+	}}}
+	repo.expect(measured.publish(repo.dir), "README.md", "0.5 to 3.0 times", "in 3 runs", "!undo")
 }
 
 func TestHeadlineOptions(t *testing.T) {
 	o, err := parseHeadline([]string{"--only=put,light"}, io.Discard)
-	if err != nil || !o.write || len(o.parts) != 2 || o.parts[1].file != headlineFile {
+	if err != nil || len(o.parts) != 2 || o.file != headlineFile {
 		t.Errorf("got %+v, %v", o, err)
 	}
-	if o, err := parseHeadline([]string{"--quick"}, io.Discard); err != nil || o.write {
-		t.Errorf("--quick: write is %t, %v", o.write, err)
+	if o, err := parseHeadline([]string{"--quick"}, io.Discard); err != nil || o.file != "" {
+		t.Errorf("--quick publishes to %q, %v", o.file, err)
 	}
 	for _, bad := range []string{"--only=large", "--runs=1", "--kvorum-flag=-x", "put"} {
 		if _, err := parseHeadline([]string{bad}, io.Discard); !errors.Is(err, errUsage) {

@@ -24,15 +24,15 @@ const productionCommand = "production"
 type part struct {
 	name, help string
 	measure    func(context.Context, *session) error
-	// file holds the published results. Only the parts of productionFile run without --only.
-	file string
+	// isOptional is set if the part runs only when --only names it.
+	isOptional bool
 }
 
-// parts lists the parts in the order of the published tables.
+// parts lists the parts in the order in which they run.
 func parts() (all []part) {
-	file := productionFile
+	isOptional := false
 	add := func(name, help string, measure func(context.Context, *session) error) {
-		all = append(all, part{name, help, measure, file})
+		all = append(all, part{name, help, measure, isOptional})
 	}
 	add(apiServerName, "requests through a real Kubernetes API server", measureAPIServer)
 	add(latencyName, "the latency matrix", measureLatency)
@@ -54,24 +54,19 @@ func parts() (all []part) {
 	add(listsName, "list --recovery-gb", lists(listSteps))
 	add("recovery", "save and recover --recovery-gb", measureRecovery)
 
-	file = searchFile
+	isOptional = true
 	add("search", "the worst of all RPCs", measureSearch)
 	add("reconnect", "watchers resume", measureReconnect)
-
-	file = interfacesFile
 	add(interfacesName, "commands, HTTP APIs and Go clients", measureInterfaces)
-
-	file = largeFile
 	add("incident", "--recovery-gb under load: compaction, kill, replacement", measureIncident)
 	add("large", "--large-gb in 1 GiB", measureLarge)
 	add("scrub", "a scrub of --large-gb", measureScrub)
-	add("undo", "undo 1000 keys among a million, from the store and the archive", measureUndo)
 	return all
 }
 
 // kvorumParts require features or commands of Kvorum, so they cannot run with --self.
 var kvorumParts = []string{
-	"budget", "incident", "clusters", "tenants", "large", "harmless", "scrub", "density", "undo",
+	"budget", "incident", "clusters", "tenants", "large", "harmless", "scrub", "density",
 	interfacesName,
 }
 
@@ -87,7 +82,7 @@ type session struct {
 	disk     diskMonitor
 	repo     string
 	part     string // the running part
-	// measured holds this session's results, and stored the earlier ones that --write keeps.
+	// measured holds this session's results, and stored the earlier headline results.
 	measured, stored results
 }
 
@@ -107,6 +102,8 @@ type productionOptions struct {
 	self                  bool
 	mixes, firstSeed      int
 	parent                string
+	// file is where the results are published, or empty.
+	file string
 }
 
 // matrix selects the cells of the latency matrix.
@@ -195,7 +192,7 @@ Usage:
   go run . raftdemo [flags]    repeat the experiments of examples/raftdemo
 
 Examples:
-  go run . production --write
+  go run . production --only mix,failover
   go run . production --only latency --rtt 30ms --sync 0 --rates 1000 --ops put --systems kvorum
   go run . production --only search --seed 1 --pairs keys+users --rows list,put
   go run . production --only interfaces --sizes 1000x100 --rows 'get,gateway-*'
@@ -216,7 +213,7 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 	flags.Usage = func() {
 		fmt.Fprint(stderr, productionUsage)
 		for _, p := range parts() {
-			if p.file != productionFile {
+			if p.isOptional {
 				p.help += " (only with --only)"
 			}
 			fmt.Fprintf(stderr, "  %-17s%s\n", p.name, p.help)
@@ -263,9 +260,7 @@ func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 		"search: time for which a row is repeated in each run")
 	flags.Func("kvorum-flag", "additional `flag` for kvorum serve; can be repeated",
 		func(text string) error { o.kvorumFlags = append(o.kvorumFlags, text); return nil })
-	flags.BoolVar(&o.write, "write", false,
-		"after each part, merge its results into bench/results and update the documents")
-	flags.BoolVar(&o.discard, "new-table", false, "with --write: discard the stored results")
+	flags.BoolVar(&o.write, "write", false, "interfaces: replace the results in RESULTS.md")
 	flags.DurationVar(&o.patience, "patience", time.Minute, patienceHelp)
 	flags.StringVar(&o.parent, "dir", "", dirHelp)
 	return flags
@@ -278,11 +273,10 @@ func parseProduction(args []string, stderr io.Writer) (o productionOptions, err 
 	}
 	if o.parts == nil {
 		o.parts = slices.DeleteFunc(parts(), func(p part) bool {
-			return p.file != productionFile || o.self && p.requiresKvorum()
+			return p.isOptional || o.self && p.requiresKvorum()
 		})
 	}
 	slices.Sort(o.matrix.rates)
-	inOtherFile := func(p part) bool { return p.file != o.parts[0].file }
 	longest := max(lowRateFactor*o.matrix.duration, o.steady) + leadIn
 	switch {
 	case flags.NArg() > 0:
@@ -307,16 +301,10 @@ func parseProduction(args []string, stderr io.Writer) (o productionOptions, err 
 	case o.self && (len(o.kvorumFlags) > 0 || slices.ContainsFunc(o.parts, part.requiresKvorum)):
 		err = fmt.Errorf("--self runs only etcd: omit --kvorum-flag and the parts %s",
 			strings.Join(kvorumParts, ", "))
-	case o.write && o.self:
-		err = errors.New("--write cannot be combined with --self")
-	case o.write && (o.pairs != nil || o.rows != nil || o.scale != 1):
-		err = errors.New("--write publishes all rows: omit --pairs, --rows and --scale")
-	case o.write && isSet(flags, "sizes"):
-		err = errors.New("--write publishes all sizes: omit --sizes")
-	case o.write && slices.ContainsFunc(o.parts, inOtherFile):
-		err = errors.New("these parts belong to different tables: --write them separately")
-	case o.discard && !o.write:
-		err = errors.New("--new-table requires --write")
+	case o.write && (len(o.parts) != 1 || o.parts[0].name != interfacesName):
+		err = errors.New("--write requires --only interfaces; the other parts print their results")
+	case o.write && (o.rows != nil || isSet(flags, "sizes")):
+		err = errors.New("--write publishes all rows and sizes: omit --rows and --sizes")
 	case o.write && (o.quick || len(o.kvorumFlags) > 0 || !slices.Contains(o.systems, etcdName) ||
 		!slices.Contains(o.systems, kvorumName)):
 		err = errors.New("--write publishes a full comparison with default flags: omit --quick, " +
@@ -325,6 +313,9 @@ func parseProduction(args []string, stderr io.Writer) (o productionOptions, err 
 	if err != nil {
 		fmt.Fprintln(stderr, "bench:", err)
 		return o, errUsage
+	}
+	if o.write {
+		o.file = interfacesFile
 	}
 	return o, nil
 }
@@ -394,8 +385,8 @@ func (s *session) prepare(ctx context.Context) (err error) {
 	if s.measured.Facts, err = gather(ctx, s.tools, s.dir, time.Now()); err != nil {
 		return err
 	}
-	s.measured.file = s.parts[0].file
-	if !s.write || s.discard {
+	s.measured.file = s.file
+	if s.file != headlineFile || s.discard {
 		return nil
 	}
 	if s.stored, err = readResults(s.repo, s.measured.file); err != nil {
@@ -437,10 +428,13 @@ func lineAlone(condition, metric string, atMost float64, values ...float64) line
 	}
 }
 
-// save publishes the results so far, if --write is set.
+// save publishes the results so far, if the session has a file for them.
 func (s *session) save() error {
-	if !s.write || s.measured.empty() {
+	switch {
+	case s.file == "" || s.measured.empty():
 		return nil
+	case s.file == headlineFile:
+		return s.measured.over(s.stored).publish(s.repo)
 	}
-	return s.measured.over(s.stored).publish(s.repo)
+	return s.measured.publish(s.repo)
 }

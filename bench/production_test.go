@@ -3,9 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"image/png"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -30,11 +27,11 @@ func TestProductionOptions(t *testing.T) {
 		"--ops del",
 		"--at follower", "--systems t4", "--runs 0", "--duration 1ms", "--duration 1h", "extra",
 		"--recovery-gb 0", "--mix-rates 0", "--pairs keys", "--rows x", "--scale 0",
-		"--write --only search,light", "--write --only search --rows get",
+		"--write", "--write --only interfaces,light", "--write --only interfaces --rows get",
 		"--sizes 1000", "--sizes 1500x1", "--sizes 1000x100x", "--sizes 1000x100001", "--rows x*",
 		"--write --only interfaces --sizes 1000x100", "--self --only interfaces",
-		"--self --write", "--self --only budget",
-		"--new-table", "--write --quick", "--write --systems kvorum", "--write --kvorum-flag=-x",
+		"--self --only budget", "--write --only interfaces --quick",
+		"--write --only interfaces --systems kvorum", "--write --only interfaces --kvorum-flag=-x",
 	} {
 		stderr.Reset()
 		_, err := parseProduction(strings.Fields(bad), &stderr)
@@ -131,7 +128,7 @@ func TestLineTarget(t *testing.T) {
 
 // TestPublishMergesParts publishes invented results twice, and checks the documents.
 func TestPublishMergesParts(t *testing.T) {
-	repo := newPagesRepo(t, productionFile).dir
+	repo := newPagesRepo(t, headlineFile)
 	cellOf := func(rate int, kvorum time.Duration) cell {
 		of := func(d time.Duration) latency {
 			return latency{P50: d, P99: d, MemberP50: []time.Duration{ms, d}}
@@ -149,37 +146,19 @@ func TestPublishMergesParts(t *testing.T) {
 	for _, measured := range []results{
 		{
 			Cells: []cell{cellOf(100, 32*ms), cellOf(1000, 81*ms), cellOf(5000, 40*ms)},
-			Lines: []line{lineOf("objects", "abc", 30), lineOf("light", "abc", 40)},
+			Lines: []line{lineOf("lists", "abc", 30), lineOf("light", "abc", 40)},
 		},
 		{Cells: []cell{cellOf(1000, 32*ms)}, Lines: []line{lineOf("light", "abc", 5)}},
 	} {
-		stored, err := readResults(repo, productionFile)
-		measured.file = productionFile
-		if err := errors.Join(err, measured.over(stored).publish(repo)); err != nil {
+		stored, err := readResults(repo.dir, headlineFile)
+		measured.file = headlineFile
+		if err := errors.Join(err, measured.over(stored).publish(repo.dir)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	page, _ := os.ReadFile(filepath.Join(repo, "bench/RESULTS.md"))
-	_, table, _ := strings.Cut(string(page), "---|\n")
-	want := "| 30 | 0 | 1000 puts/s at all members | 32.00, 32.00 | 64.00, 64.00 |"
-	if !strings.Contains(table, want) || !strings.Contains(string(page), "commit abc.") ||
-		!strings.Contains(string(page), "9 of 11 targets") {
-		t.Errorf("got:\n%s\nwant the rows:\n%s", page, want)
-	}
-	chart, err := os.Open(filepath.Join(repo, latencyChart))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer chart.Close()
-	if _, err := png.Decode(chart); err != nil {
-		t.Error(err)
-	}
-	stored, _ := readResults(repo, productionFile)
-	for _, f := range []facts{{}, {Cores: 64}, {Commit: "other"}, {Etcd: "3.8.0"}} {
-		if err := stored.checkOrigin(f); (err == nil) != (f == facts{}) {
-			t.Errorf("adding results from %+v: %v", f, err)
-		}
-	}
+	repo.expect(nil, performancePage, "| lists | MiB | 30 |", "| light | MiB | 5 |", "!| 40 | 10 |",
+		"1000 puts/s at all members | p50, ms | 32.0 |",
+		"5000 puts/s at all members | p50, ms | 40.0 |")
 }
 
 func TestAFailedPartKeepsItsOtherResults(t *testing.T) {

@@ -1,12 +1,9 @@
 package main
 
 import (
-	"errors"
 	"flag"
 	"os"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
 )
@@ -16,8 +13,7 @@ var update = flag.Bool("update", false, "regenerate the published tables from th
 // TestPublishedResults checks that the generated sections of the documents match the stored
 // results.
 func TestPublishedResults(t *testing.T) {
-	files := []string{headlineFile, productionFile, searchFile, interfacesFile, largeFile}
-	for _, file := range files {
+	for _, file := range []string{headlineFile, interfacesFile} {
 		r, err := readResults("..", file)
 		if err == nil && *update {
 			err = r.publish("..")
@@ -30,32 +26,11 @@ func TestPublishedResults(t *testing.T) {
 				t.Errorf("%s: %s has no version", l.Condition, l.Metric)
 			}
 		}
+		if file == headlineFile && strings.Count(r.claims(), "- **") != len(claims) {
+			t.Errorf("the results lack a claim of the README:\n%s", r.claims())
+		}
 		for _, s := range r.sections() {
 			checkSection(t, filepath.Join("..", s.path), s.marks, s.text)
-		}
-	}
-}
-
-// TestMissedRowsHaveReasons matches the search's misses against the first column of the reasons.
-func TestMissedRowsHaveReasons(t *testing.T) {
-	r, err := readResults("..", searchFile)
-	page, pageErr := os.ReadFile("RESULTS.md")
-	if err := errors.Join(err, pageErr); err != nil {
-		t.Fatal(err)
-	}
-	_, reasons, _ := strings.Cut(string(page), "### Why these rows are slower")
-	firstColumn := regexp.MustCompile(`(?m)^\|[^|]*`).FindAllString(reasons, -1)
-	patterns := strings.Split(strings.Join(firstColumn, ""), "`")
-	for _, l := range r.Lines {
-		if met, checked := l.check(); met || !checked || l.Part != "search" {
-			continue
-		}
-		row := strings.Split(l.Condition, "`")[1]
-		if !slices.ContainsFunc(patterns, func(pattern string) bool {
-			matches, _ := filepath.Match(pattern, row)
-			return matches
-		}) {
-			t.Errorf("RESULTS.md does not explain why %s misses its target", row)
 		}
 	}
 }

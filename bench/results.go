@@ -10,14 +10,11 @@ import (
 	"slices"
 )
 
-// Files that hold the results of the production benchmark, relative to the repository.
+// Files that hold the published results, relative to the repository. Each release measures both
+// again. The results of the other parts are only printed, so that they cannot become outdated.
 const (
 	headlineFile   = "bench/results/headline.json"
-	productionFile = "bench/results/production.json"
-	searchFile     = "bench/results/search.json"
-	largeFile      = "bench/results/large.json"
 	interfacesFile = "bench/results/interfaces.json"
-	latencyChart   = "bench/results/latency.png"
 )
 
 // results holds the results of the production benchmark.
@@ -106,11 +103,9 @@ func readResults(repo, file string) (r results, err error) {
 	return r, nil
 }
 
-// over returns r with the parts and cells of old that r does not have, in the order of the table.
+// over returns the headline results r with the parts and cells of old that r does not have.
 func (r results) over(old results) results {
-	all := results{
-		Facts: r.Facts, Lines: slices.Clone(r.Lines), Cells: slices.Clone(r.Cells), file: r.file,
-	}
+	all := results{Lines: slices.Clone(r.Lines), Cells: slices.Clone(r.Cells), file: r.file}
 	for _, o := range old.Lines {
 		replaces := func(l line) bool {
 			return l.Part == o.Part &&
@@ -126,20 +121,13 @@ func (r results) over(old results) results {
 		}
 	}
 	slices.SortFunc(all.Cells, func(a, b cell) int { return a.compare(b.cellKey) })
-	if r.file == headlineFile {
-		sortByPart(all.Lines, headlineParts())
-		all.Facts = facts{}
-		all.Origins = originsOf(all.allLines(), r.Facts, old.Origins)
-		return all
-	}
-	if len(all.Lines) > len(r.Lines) || len(all.Cells) > len(r.Cells) {
-		all.Facts.ThrottledRuns += old.Facts.ThrottledRuns // any of them may remain
-	}
-	sortByPart(all.Lines, parts())
+	sortByPart(all.Lines)
+	all.Origins = originsOf(all.allLines(), r.Facts, old.Origins)
 	return all
 }
 
-func sortByPart(lines []line, order []part) {
+func sortByPart(lines []line) {
+	order := headlineParts()
 	place := func(l line) int {
 		return slices.IndexFunc(order, func(p part) bool { return p.name == l.Part })
 	}
@@ -163,20 +151,13 @@ type section struct {
 
 // sections returns the generated parts of the documents.
 func (r results) sections() []section {
-	switch r.file {
-	case headlineFile:
+	if r.file == headlineFile {
 		return r.headlineSections()
-	case searchFile:
-		return []section{{"bench/RESULTS.md", marksNamed("search"), r.full()}}
-	case interfacesFile:
-		return []section{{"bench/RESULTS.md", marksNamed(interfacesName), r.full()}}
-	case largeFile:
-		return []section{{"bench/RESULTS.md", marksNamed("large"), r.full()}}
 	}
-	return []section{{"bench/RESULTS.md", marksNamed("production"), r.full()}}
+	return []section{{"bench/RESULTS.md", marksNamed(interfacesName), r.full()}}
 }
 
-// publish stores the results and updates the chart and the documents.
+// publish stores the results and updates the documents.
 func (r results) publish(repo string) error {
 	text, err := json.MarshalIndent(r, "", " ")
 	if err != nil {
@@ -189,9 +170,6 @@ func (r results) publish(repo string) error {
 	}
 	for _, s := range r.sections() {
 		err = errors.Join(err, writeSection(filepath.Join(repo, s.path), s.marks, s.text))
-	}
-	if r.file == productionFile && len(r.chartRoundTrips()) > 0 {
-		err = errors.Join(err, r.drawLatency(filepath.Join(repo, latencyChart)))
 	}
 	return err
 }

@@ -37,12 +37,14 @@ func TestThrottledRunsAreRepeated(t *testing.T) {
 	}
 }
 
-func TestThrottledRunsCountWhileOlderResultsRemain(t *testing.T) {
-	old := results{Facts: facts{ThrottledRuns: 2}, Lines: []line{{Part: "mix"}}}
-	for part, want := range map[string]int{"light": 3, "mix": 1} {
-		measured := results{Facts: facts{ThrottledRuns: 1}, Lines: []line{{Part: part}}}
-		if got := measured.over(old).Facts.ThrottledRuns; got != want {
-			t.Errorf("after %s: got %d throttled runs, want %d", part, got, want)
+func TestThrottledRunsCountWhileTheirCommitHasResults(t *testing.T) {
+	old := results{Origins: map[string]facts{"old": {ThrottledRuns: 2}}}
+	for commit, want := range map[string]int{"old": 3, "new": 1} {
+		measured := results{
+			Facts: facts{Commit: commit, ThrottledRuns: 1}, Lines: []line{{Commit: commit}},
+		}
+		if got := measured.over(old).Origins[commit].ThrottledRuns; got != want {
+			t.Errorf("commit %s: got %d throttled runs, want %d", commit, got, want)
 		}
 	}
 }

@@ -12,6 +12,9 @@ import (
 
 const toolPutTitle = "etcd's `benchmark put`, 1000 clients"
 
+// toolPutFactor multiplies the number of runs, because the README quotes their range.
+const toolPutFactor = 3
+
 // The lines of the tool's report that have the throughput and the p99.
 var (
 	toolRate = regexp.MustCompile(`Requests/sec:\s+([\d.]+)`)
@@ -39,7 +42,7 @@ func measureToolPut(ctx context.Context, s *session) error {
 			return fmt.Errorf("%s: warm-up: %w", sub.name, err)
 		}
 	}
-	return s.compare(ctx, []line{
+	return s.compareRuns(ctx, toolPutFactor*s.runs, []line{
 		{Condition: toolPutTitle, Metric: rateMetric, Format: "%.0f"},
 		{Condition: toolPutTitle, Metric: p99Metric, Format: "%.0f"},
 	}, func(sub subject) ([]float64, error) {

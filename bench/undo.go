@@ -17,6 +17,7 @@ import (
 const (
 	undoKeys   = 1000
 	undoPrefix = "/shop/"
+	undoToTime = "to a time"
 )
 
 // undoBench overwrites and restores a prefix beside many other keys, with the command line.
@@ -29,17 +30,8 @@ type undoBench struct {
 	deploys int
 }
 
-// measureUndo runs at two sizes that differ tenfold.
 func measureUndo(ctx context.Context, s *session) error {
-	for _, count := range []int{s.scaled(manyKeys) / 10, s.scaled(manyKeys)} {
-		if err := s.measureUndoAmong(ctx, smallKeys{count, manyKeysValueBytes}); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (s *session) measureUndoAmong(ctx context.Context, keys smallKeys) error {
+	keys := smallKeys{s.scaled(manyKeys), manyKeysValueBytes}
 	archive, err := os.MkdirTemp(s.dir, "archive-")
 	if err != nil {
 		return err
@@ -67,7 +59,7 @@ func (s *session) measureUndoAmong(ctx context.Context, keys smallKeys) error {
 		return err
 	}
 	for _, row := range []undoRow{
-		{name: "to a time", maxSeconds: 2},
+		{name: undoToTime, maxSeconds: 2},
 		{name: "revert an import", revert: true, maxSeconds: 2},
 		{name: "to a time, from the archive", compact: true, maxSeconds: 30, maxMiB: 256},
 		{name: "revert from the archive", revert: true, compact: true, maxSeconds: 30, maxMiB: 256},

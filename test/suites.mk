@@ -366,17 +366,17 @@ define suite.bench-headline
 $(BUILD_KUBE)
 cd bench && KUBE_APISERVER_BIN=$(KUBE)/kube-apiserver $(GO) run . headline $(ARGS)
 endef
-## compare with etcd under production conditions; ARGS=--write publishes
+## compare with etcd under production conditions
 define suite.bench-production
 $(BUILD_KUBE)
 cd bench && KUBE_APISERVER_BIN=$(KUBE)/kube-apiserver $(GO) run . production $(ARGS)
 endef
-## compare with etcd through a real API server; ARGS=--write publishes
+## compare with etcd through a real API server
 define suite.bench-kube
 $(BUILD_KUBE)
 cd bench && KUBE_APISERVER_BIN=$(KUBE)/kube-apiserver $(GO) run . --only apiserver $(ARGS)
 endef
-## search all RPCs and options for the worst ratios to etcd; ARGS=--write publishes
+## search all RPCs and options for the worst ratios to etcd
 suite.bench-search = cd bench && $(GO) run . --only search,reconnect $(ARGS)
 ## time the commands, HTTP APIs and Go client against etcd's; ARGS=--write publishes
 suite.bench-interfaces = cd bench && $(GO) run . --only interfaces $(ARGS)

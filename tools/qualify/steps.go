@@ -45,7 +45,7 @@ var steps = slices.Concat(suites, fuzzing(), []step{{
 }}, benchmarks(), []step{{
 	name:     "bench-interfaces",
 	suite:    "[Benchmark of all interfaces](../../bench/RESULTS.md#interfaces)",
-	args:     row("bench-interfaces", "ARGS=--write --new-table"),
+	args:     row("bench-interfaces", "ARGS=--write"),
 	measures: []measure{{"targets", `^- \d+ of (\d+) targets are met`}},
 }})
 
@@ -99,7 +99,7 @@ var suites = []step{{
 	name: "floods", suite: "Generated floods of Kubernetes resources", args: row("test-floods"),
 	measures: []measure{subtests("floods", "TestGeneratedFloods")},
 }, {
-	name: "flood-demonstration", suite: "A flood under a real API server, as in the README",
+	name: "flood-demonstration", suite: "A flood under a real API server",
 	args: row("test-flood-demonstration"),
 	measures: []measure{
 		{"renewals", `^kvorum: lease renewals: (\d+) `},
@@ -144,7 +144,8 @@ func fuzzing() (parts []step) {
 // benchmarks returns the parts of the headline benchmarks, which update the README themselves.
 func benchmarks() (parts []step) {
 	for i, names := range []string{
-		"apiserver,put,latency,uncached", "compactions", "lists,light", "manykeys,manycores",
+		"apiserver,put,latency,uncached", "compactions", "lists,light",
+		"manykeys,manycores,undo",
 	} {
 		parts = append(parts, step{
 			name: fmt.Sprint("bench-", i+1), suite: "[Benchmarks](performance.md)",
