@@ -30,17 +30,16 @@ func (c checkout) generatePage(r *record, all []step) (string, error) {
 	return before + beginMarker + r.describe(all) + endMarker + after, nil
 }
 
-// describe returns the record as Markdown.
+// describe returns the results as Markdown. The commits and the fixes stay in the record.
 func (r *record) describe(all []step) string {
 	if r.Commit == "" {
 		return "No commit has been qualified yet.\n"
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "The results are for commit `%s`", r.Commit)
 	if machines := r.machines(); machines != "" {
-		fmt.Fprintf(&b, ", on %s", machines)
+		fmt.Fprintf(&b, "The suites ran on %s.\n\n", machines)
 	}
-	b.WriteString(".\n\n| Suite | Result | Extent | Minutes | Commit |\n|---|---|---|--:|---|\n")
+	b.WriteString("| Suite | Result | Extent | Minutes |\n|---|---|---|--:|\n")
 	for len(all) > 0 {
 		parts := 1
 		for parts < len(all) && all[parts].suite == all[0].suite {
@@ -48,18 +47,6 @@ func (r *record) describe(all []step) string {
 		}
 		b.WriteString(r.row(all[:parts]))
 		all = all[parts:]
-	}
-	if len(r.Fixes) > 0 {
-		b.WriteString("\nThese changes followed that commit. A suite that they cannot affect was " +
-			"not repeated.\n\n| Commit | Changes | Repeated steps |\n|---|---|---|\n")
-	}
-	for _, f := range r.Fixes {
-		repeated := "None"
-		if len(f.Repeated) > 0 {
-			repeated = "`" + strings.Join(f.Repeated, "`, `") + "`"
-		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", f.Commit, cell(strings.Join(f.Subjects, "; ")),
-			repeated)
 	}
 	return b.String()
 }
@@ -76,7 +63,7 @@ func (r *record) machines() string {
 // row combines the steps of one suite. It has the worst of their verdicts.
 func (r *record) row(parts []step) string {
 	var worst verdict
-	var commits []string
+	ran := 0
 	counts, seconds := make(map[string]int), 0
 	for _, s := range parts {
 		v := r.verdict(s)
@@ -87,28 +74,27 @@ func (r *record) row(parts []step) string {
 			continue
 		}
 		res := r.Steps[s.name]
-		commits = append(commits, "`"+res.Commit+"`")
+		ran++
 		seconds += res.Seconds
 		for unit, n := range res.Counts {
 			counts[unit] += n
 		}
 	}
-	if len(commits) == 0 {
-		return fmt.Sprintf("| %s | Not run | | | |\n", parts[0].suite)
+	if ran == 0 {
+		return fmt.Sprintf("| %s | Not run | | |\n", parts[0].suite)
 	}
 	outcome := worst.String()
 	if worst.kind == notRun {
-		outcome = fmt.Sprintf("incomplete: %d of %d parts passed", len(commits), len(parts))
+		outcome = fmt.Sprintf("incomplete: %d of %d parts passed", ran, len(parts))
 	}
 	var extent []string
 	for _, m := range parts[0].measures {
 		extent = append(extent, message.NewPrinter(language.English).Sprintf("%d %s",
 			counts[m.unit], m.unit))
 	}
-	slices.Sort(commits)
-	return fmt.Sprintf("| %s | %s | %s | %d | %s |\n", parts[0].suite,
+	return fmt.Sprintf("| %s | %s | %s | %d |\n", parts[0].suite,
 		cell(strings.ToUpper(outcome[:1])+outcome[1:]), strings.Join(extent, ", "),
-		(seconds+59)/60, strings.Join(slices.Compact(commits), ", "))
+		(seconds+59)/60)
 }
 
 func cell(text string) string { return strings.ReplaceAll(text, "|", `\|`) }

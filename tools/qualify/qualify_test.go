@@ -107,7 +107,8 @@ func TestRunResumesAndRepeatsOnlyWhatAFixAffects(t *testing.T) {
 	f.commit("fix", "")
 	f.run(options{}, "fix has changed since")
 	f.run(options{repeat: regexp.MustCompile("broken")}, "")
-	f.expect(pageFile, "| broken | Passed |", "| add fix | `broken` |")
+	f.expect(pageFile, "| broken | Passed |")
+	f.expect(recordFile, `"add fix"`, "\"repeated\": [\n        \"broken\"\n")
 	f.run(options{}, "")
 	f.commit("README.md", "commits the record too")
 	f.run(options{restart: true}, "")
@@ -203,7 +204,7 @@ func TestMistypedRepeatChangesNothing(t *testing.T) {
 		f.run(options{repeat: regexp.MustCompile(pattern)}, "-status lists")
 	}
 	f.run(options{repeat: regexp.MustCompile("^$")}, "")
-	f.expect(pageFile, "| add fix | None |")
+	f.expect(recordFile, `"add fix"`, `"repeated": []`)
 }
 
 func TestRecordOfAnotherHistory(t *testing.T) {
