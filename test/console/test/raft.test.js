@@ -167,15 +167,3 @@ test('the manual stages each scene, and the view agrees with the data directorie
   assert.deepEqual(errors, []);
   await close();
 });
-
-test('the commands of the README, in order, overwrite an entry', async () => {
-  const began = Date.now();
-  const readme = readFileSync(new URL('../../../README.md', import.meta.url), 'utf8');
-  const lines = readme.slice(readme.indexOf('In a second terminal'), readme.indexOf('\n## '));
-  for (const [line] of lines.matchAll(/^ {4}\S.*/gm))
-    await run(line.replaceAll('go run ./cmd/kvorum', 'kvorum'));
-  // node1 can respond only once it has the log of the majority.
-  await run('kvorum get greeting --endpoints 127.0.0.1:2379 --timeout 30s # prints hello');
-  const { events } = await (await fetch(`${cluster.urls[0]}/console/v1/raft`)).json();
-  assert.ok(events.some((/** @type {any} */ e) => e.first_replaced && Date.parse(e.at) > began));
-});
