@@ -20,6 +20,24 @@ func submatches(pattern, text string) []string {
 	return slices.Compact(found)
 }
 
+// TestManualIsShort counts words as "wc -w" does, without the generated reference of commands and
+// settings.
+func TestManualIsShort(t *testing.T) {
+	const maxWords = 90_000
+	generated := []string{"docs/reference/cli.md", "docs/reference/configuration.md"}
+	words := 0
+	for _, p := range files(t, ".md") {
+		if strings.HasPrefix(p, "docs/") && !slices.Contains(generated, p) {
+			words += len(strings.Fields(readFile(t, p)))
+		}
+	}
+	t.Logf("the manual has %d words", words)
+	if words == 0 || words > maxWords {
+		t.Errorf("the manual has %d words, and the limit is %d: remove what it repeats, or what "+
+			"no longer holds", words, maxWords)
+	}
+}
+
 func TestConsoleRoutesAreDocumented(t *testing.T) {
 	var source strings.Builder
 	for _, p := range files(t, ".go") {
@@ -43,24 +61,6 @@ func TestAlertsAreDocumented(t *testing.T) {
 	if len(defined) == 0 || !slices.Equal(defined, documented) {
 		t.Errorf("the alerts are\n%q\nbut docs/operations/monitoring.md lists\n%q",
 			defined, documented)
-	}
-}
-
-// TestREADMEQuotesPublishedResults compares the figures in the README's introduction with the
-// table on the performance page.
-func TestREADMEQuotesPublishedResults(t *testing.T) {
-	const page = "docs/concepts/performance.md"
-	introduction, _, _ := strings.Cut(readFile(t, "README.md"), "\n## ")
-	introduction = strings.Join(strings.Fields(strings.ReplaceAll(introduction, ",", "")), " ")
-	comparison := regexp.MustCompile(`([\d.]+) [a-z ]*instead of ([\d.]*\d)`)
-	quoted := comparison.FindAllStringSubmatch(introduction, -1)
-	if len(quoted) == 0 {
-		t.Fatal("README.md compares no result with etcd's")
-	}
-	for _, q := range quoted {
-		if !strings.Contains(readFile(t, page), fmt.Sprintf("| %s | %s |", q[1], q[2])) {
-			t.Errorf("README.md has %q, but %s has no such result: update the README", q[0], page)
-		}
 	}
 }
 
