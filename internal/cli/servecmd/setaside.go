@@ -117,7 +117,7 @@ the member is ready. Nothing is deleted, and the command is safe to repeat. To u
 contents of that subdirectory back. "kvorum recover" also finds the data there.
 
 In a pod, pass --at-restart while the member is running, and then delete the pod. If the container
-keeps exiting, use "kubectl debug"; see docs/operations/kubernetes.md.`,
+keeps exiting, use "kubectl debug"; see docs/operations/recovery/kubernetes.md.`,
 		Example: `  kvorum set-aside /var/lib/kvorum/data
   kvorum set-aside /var/lib/kvorum/data --all
   kvorum set-aside /data --at-restart`,

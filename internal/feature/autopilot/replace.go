@@ -96,7 +96,8 @@ func (c Cluster) Plan(
 		return 0, nil, err
 	}
 	if slices.Contains(c.Active, old.ID) {
-		return 0, nil, ErrAlive
+		return 0, nil, fmt.Errorf("%w: if that continues, two processes run as %q: stop one",
+			ErrAlive, old.Name)
 	}
 	if err := c.checkSpace(r); err != nil {
 		return 0, nil, err
