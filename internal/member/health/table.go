@@ -574,7 +574,7 @@ var table = []row{
 	},
 	{
 		code: OtherError, severity: Error, scope: ScopeMember, effects: unsound | noRestart,
-		message: "{member}, which runs etcd, reports: {detail}",
+		message: "{member}, which runs etcd, reports an error: {detail}",
 		remedy:  "resolve the cause; the member's log has details",
 		texts:   texts{ClusterProblems: "{detail}"},
 	},
