@@ -88,7 +88,7 @@ ssh 1 grep edited /etc/kvorum/kvorum.yaml
 
 step switched off past the expiry
 each systemctl stop kvorum
-install_all --renew --valid-for 1ns
+install_all --renew --valid-for 1ms
 each systemctl start --no-block kvorum
 eventually prints expired ssh 1 journalctl -u kvorum
 install_all --renew
