@@ -31,13 +31,13 @@ func helper(mode string) int {
 		return 3
 	}
 	term := make(chan os.Signal, 1)
-	if mode == "deaf" {
-		signal.Ignore(syscall.SIGTERM)
-	} else {
-		signal.Notify(term, syscall.SIGTERM)
-	}
+	// Without a handler, the runtime would take the wait below for a deadlock, and exit.
+	signal.Notify(term, syscall.SIGTERM)
 	fmt.Println(`{"level":"info","msg":"ready to serve client requests"}`)
 	<-term
+	for mode == "deaf" {
+		<-term
+	}
 	return 0
 }
 
@@ -151,7 +151,7 @@ func TestStopKillsAfterGracePeriod(t *testing.T) {
 	if err := m.Ready(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := m.Stop(time.Millisecond); err == nil || m.Running() {
+	if err := m.Stop(100 * time.Millisecond); err == nil || m.Running() {
 		t.Errorf("stop a member that ignores SIGTERM: %v, running %v", err, m.Running())
 	}
 }
