@@ -41,14 +41,20 @@ func Preflight(fs vfs.FS, path, walDir string) (Identity, error) {
 
 // CheckCreate tests that files can be written in dir or, if it is missing, that it can be created.
 func CheckCreate(fs vfs.FS, dir string) error {
-	for absent(fs, dir) && fs.PathDir(dir) != dir {
-		dir = fs.PathDir(dir)
+	existing := dir
+	for absent(fs, existing) && fs.PathDir(existing) != existing {
+		existing = fs.PathDir(existing)
 	}
-	if err := checkWritable(fs, dir); err != nil {
+	err := checkWritable(fs, existing)
+	if err != nil && existing != dir {
+		return fmt.Errorf("%s does not exist, and a test write failed above it: %w: mount its "+
+			"disk, or create it for the member's user", dir, err)
+	}
+	if err != nil {
 		return fmt.Errorf("a test write failed: %w", err)
 	}
-	if IsFull(fs, dir) {
-		return fmt.Errorf("the disk of %s has less than %d MiB of free space", dir,
+	if IsFull(fs, existing) {
+		return fmt.Errorf("the disk of %s has less than %d MiB of free space", existing,
 			minStartBytes>>20)
 	}
 	return nil
