@@ -116,6 +116,7 @@ systemctl() {
 	case $1 in
 	stop) signal_member TERM ;;
 	start) start_member "$2" ;;
+	enable) [ "$2" = --now ] && start_member "$3" ;;
 	restart) signal_member TERM && start_member "$2" ;;
 	daemon-reload) ;;
 	*) return 1 ;;

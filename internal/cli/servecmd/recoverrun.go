@@ -313,4 +313,4 @@ func (c *recoverCommand) nextSteps() (steps []string) {
 }
 
 const rejoinStep = "On each other machine, stop the member, run \"kvorum set-aside DIR\" (which " +
-	"keeps its logical clusters), and start it with --join and a client URL of this member."
+	"keeps its logical clusters), and start it with --join and the peer URL of this member."
