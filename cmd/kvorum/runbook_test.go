@@ -205,6 +205,9 @@ func (c *exampleCluster) localize(host, script string) string {
 		"check disk ", "check disk --writes 200 --limit 5s ",
 		"check network ", "check network --limit 5s ",
 	}
+	if !c.autopilot { // it has no archive yet when it is restored from a snapshot
+		pairs = append(pairs, "--fence --archive /mnt/backup/kvorum", "--fence")
+	}
 	for i := range 3 { // logical clusters
 		port := strconv.Itoa(c.basePort + 10 + i)
 		pairs = append(pairs, fmt.Sprint("10.0.0.1:", 24001+i), "127.0.0.1:"+port,
