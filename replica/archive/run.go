@@ -147,6 +147,7 @@ func (r *Recorder) begin(ctx context.Context, c *Catalog) (*recording, error) {
 	if _, err := r.cfg.Source.Read(ctx); err != nil {
 		return nil, err
 	}
+	r.awaitProof(ctx)
 	w := &recording{
 		Recorder: r, before: c, pruneDue: make(chan struct{}, 1),
 		writer: writer{
@@ -344,37 +345,6 @@ func (r *Recorder) hasLastProposal(entries []*raftpb.Entry) bool {
 		}
 	}
 	return false
-}
-
-// has reports whether this member's Raft log contains the entry identified by p.
-func (r *Recorder) has(p proof) bool {
-	if p.Index == 0 {
-		return true // no non-empty entry has been archived
-	}
-	entries, err := r.cfg.Source.Committed(group.Index(p.Index), 1)
-	return err == nil && len(entries) > 0 && proofOf(entries[0]) == p
-}
-
-// maxProofSearch is the number of entries that findProof searches.
-const maxProofSearch = 1000
-
-// findProof returns the proof of the last non-empty entry at or before last.
-func (r *Recorder) findProof(last group.Index) (p proof) {
-	next := max(1, last-min(last, maxProofSearch))
-	for next <= last {
-		entries, err := r.cfg.Source.Committed(next, logBytes)
-		if err != nil || len(entries) == 0 {
-			next++ // compacted
-			continue
-		}
-		for _, e := range upTo(entries, last) {
-			if len(e.GetData()) > 0 {
-				p = proofOf(e)
-			}
-		}
-		next = group.Index(entries[len(entries)-1].GetIndex()) + 1
-	}
-	return p
 }
 
 // start tests the store and writes the objects without which the run does not count. Failed
