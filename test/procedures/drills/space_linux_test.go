@@ -93,16 +93,22 @@ func fullQuota(d *drill) {
 func fullMemory(d *drill) {
 	d.memoryBudget = "96MiB"
 	d.install()
-	lease, err := d.root.client.Grant(d.Ctx, 3600)
-	d.must(err)
+	// One lease may hold only a part of the budget.
+	leases := make([]clientv3.LeaseID, 32)
+	for i := range leases {
+		lease, err := d.root.client.Grant(d.Ctx, 3600)
+		d.must(err)
+		leases[i] = lease.ID
+	}
 	batches, padding := 0, strings.Repeat("k", 8<<10)
 	prefix := func(batch int) string { return fmt.Sprint(fillerPrefix, batch, "/") }
 	poll := harness.Poll{Timeout: *patience, Interval: 20 * time.Millisecond}
 	d.must(poll.Until(d.Ctx, "the memory budget is exceeded", func(ctx context.Context) error {
 		var puts []clientv3.Op
+		lease := leases[batches%len(leases)]
 		for i := range 64 {
 			key := fmt.Sprint(prefix(batches), i, padding)
-			puts = append(puts, clientv3.OpPut(key, "", clientv3.WithLease(lease.ID)))
+			puts = append(puts, clientv3.OpPut(key, "", clientv3.WithLease(lease)))
 		}
 		batches++
 		_, err := d.root.client.Txn(ctx).Then(puts...).Commit()
@@ -113,6 +119,8 @@ func fullMemory(d *drill) {
 	}))
 	d.admin("del", "--prefix", fillerPrefix, "--compact")
 	d.awaitWritable()
-	_, err = d.root.client.Revoke(d.Ctx, lease.ID)
-	d.must(err)
+	for _, lease := range leases {
+		_, err := d.root.client.Revoke(d.Ctx, lease)
+		d.must(err)
+	}
 }
