@@ -122,11 +122,11 @@ step a restore onto new addresses
 each 'systemctl disable --now kvorum && rm -r /etc/kvorum /var/lib/kvorum*'
 steps=$(kvorum init prod --remove a --remove b --remove c a=127.0.2.1 b=127.0.2.2 c=127.0.2.3)
 eval "$(grep ' scp ' <<<"$steps")"
-restore=$(sed -n '/^  \. \/etc/,/chown/p' <<<"${steps/-token TOKEN/-token restored}")
+restore=$(sed -n '/^  \. \/etc/,/chown/p' <<<"${steps/-token TOKEN/-token restored --yes}")
 names=(a b c)
 for i in 1 2 3; do
 	# shellcheck disable=SC2029 # the argument is the remote command
-	echo | ssh $i "set -e; ${restore/NAME/${names[i - 1]}}" # a terminal would get a prompt
+	ssh $i "set -e; ${restore/NAME/${names[i - 1]}}"
 done
 each systemctl enable --now --no-block kvorum
 # shellcheck source=/dev/null
