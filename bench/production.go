@@ -82,7 +82,7 @@ type session struct {
 	disk     diskMonitor
 	repo     string
 	part     string // the running part
-	// measured holds this session's results, and stored the earlier headline results.
+	// measured holds the new results, and stored the earlier headline results.
 	measured, stored results
 }
 

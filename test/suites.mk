@@ -261,7 +261,7 @@ cd kubernetes && $(GO) test ./cluster -run TestFullQuota -count=1 -v -args \
 endef
 ## check the Kubernetes shares under 1,000 generated floods
 suite.test-floods = $(GO) test ./internal/feature/shares -count=1 -timeout 60m -v -run TestGenerated -floods=1000
-## fill Kvorum and etcd with one resource, as in the README
+## fill Kvorum and etcd with one resource, under a real API server
 define suite.test-flood-demonstration
 $(BUILD)
 $(BUILD_KUBE)

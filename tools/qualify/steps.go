@@ -111,7 +111,7 @@ var suites = []step{{
 	name: "power", suite: "Power loss under load", args: row("fault-power", "CYCLES=200"),
 	measures: []measure{{"cycles", `: (\d+) cycles, `}, {"power cuts", ` (\d+) member kills`}},
 }, {
-	name: "upgrade", suite: "Upgrades and rollbacks from every release",
+	name: "upgrade", suite: "Upgrades and rollbacks from the supported releases",
 	args: row("test-upgrade", "KVORUM_TEST_FULL=1"), maySkip: "TestHost",
 	measures: []measure{subtests("releases", "TestUpgrade")},
 }, {
