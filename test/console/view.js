@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { collectErrors, launch } from './browser.js';
 import { useLiveFiles } from './cluster.js';
-import { timeout } from './wait.js';
+import { timeout, until } from './wait.js';
 
 /** The options of a test that `npm run quick` skips, because it costs much and catches little. */
 export const slow = { skip: Boolean(process.env.QUICK) };
@@ -42,6 +42,20 @@ export class Viewer {
   close() {
     return this.#browser.close();
   }
+}
+
+/**
+ * Like page.route, but resolves only when the page's requests are being intercepted. Chromium turns
+ * interception on in the background, so a request that follows page.route at once can bypass it.
+ * @param {import('playwright-core').Page} page
+ * @param {Parameters<import('playwright-core').Page['route']>} args
+ */
+export async function intercept(page, ...args) {
+  await page.route(...args);
+  await page.route('**/intercepted', (route) => route.fulfill({ status: 204 }));
+  await until('requests are intercepted', () =>
+    page.evaluate(async () => (await fetch('intercepted')).status === 204),
+  );
 }
 
 /**

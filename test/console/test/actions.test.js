@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, test } from 'node:test';
 import { Cluster } from '../cluster.js';
-import { Viewer } from '../view.js';
+import { Viewer, intercept } from '../view.js';
 import { until } from '../wait.js';
 
 /** @type {Cluster} */ let cluster;
@@ -62,7 +62,8 @@ test('a restore that conflicts with another client succeeds on the second try', 
   const { header } = await cluster.put('contested', 'good');
   await cluster.put('contested', 'bad');
   await open(`time/k/contested?rev=${header.revision}`);
-  await page.route(
+  await intercept(
+    page,
     '**/v3/kv/txn',
     (route) => cluster.put('contested', 'worse').then(() => route.continue()),
     { times: 1 },
@@ -79,7 +80,8 @@ test("a proxy's timeout is an unknown outcome, and the retry writes nothing twic
   await open('keys/k/proxied');
   await button('Edit').click();
   await page.getByRole('textbox', { name: 'Value' }).fill('two');
-  await page.route(
+  await intercept(
+    page,
     '**/v3/kv/txn',
     async (route) => {
       await route.fetch();
@@ -175,7 +177,7 @@ test('Escape cannot close a dialog whose action is running', async () => {
   await button('Add role').click();
   await page.getByLabel('Role name').fill('patient');
   /** @type {import('playwright-core').Route[]} */ const held = [];
-  await page.route('**/role-add', (route) => void held.push(route));
+  await intercept(page, '**/role-add', (route) => void held.push(route));
   await page.keyboard.press('Enter');
   const route = await until('the request has been sent', () => held[0]);
   // A page may cancel only the first of several close requests.

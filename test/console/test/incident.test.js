@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { createServer, request } from 'node:http';
 import { after, before, test } from 'node:test';
 import { Cluster } from '../cluster.js';
-import { Viewer, screenshot, slow } from '../view.js';
+import { Viewer, intercept, screenshot, slow } from '../view.js';
 import { timeout } from '../wait.js';
 
 /** @type {Cluster} */ let cluster;
@@ -131,7 +131,7 @@ test('the console works below the path of a proxy that reaches only one member',
   await cluster.put('proxied', 'x');
   const { page, errors, close } = await viewer.open(`http://127.0.0.1:${port}/kvorum`, 'keys');
   try {
-    for (const url of cluster.urls) await page.route(`${url}/**`, (route) => route.abort());
+    for (const url of cluster.urls) await intercept(page, `${url}/**`, (route) => route.abort());
     await page.getByRole('treeitem', { name: 'proxied' }).waitFor();
     await page.getByRole('link', { name: 'Load' }).click();
     await page

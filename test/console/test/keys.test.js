@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { Cluster } from '../cluster.js';
-import { Viewer, screenshot, shownIn } from '../view.js';
+import { Viewer, intercept, screenshot, shownIn } from '../view.js';
 import { until } from '../wait.js';
 
 /** @type {Cluster} */ let cluster;
@@ -246,7 +246,7 @@ test('edits survive a save in progress and switching views', async () => {
   await page.getByRole('button', { name: 'Edit' }).click();
   const field = page.getByRole('textbox', { name: 'Value' });
   await field.fill('two');
-  await page.route('**/v3/kv/txn', async (route) => {
+  await intercept(page, '**/v3/kv/txn', async (route) => {
     await field.fill('two, three');
     await route.continue();
   });
@@ -292,7 +292,7 @@ test('a draft survives a failed save, and commands use a reachable member', asyn
   /** @type {(value?: any) => void} */
   let lose = () => {};
   const lost = new Promise((done) => (lose = done));
-  await page.route('**/v3/kv/txn', async (route) => {
+  await intercept(page, '**/v3/kv/txn', async (route) => {
     await lost;
     await route.abort();
   });
@@ -338,7 +338,7 @@ test('a folder can be opened while the tree reloads', async () => {
   /** @type {(value?: any) => void} */
   let go = () => {};
   const held = new Promise((done) => (go = done));
-  await page.route('**/children?prefix=&**', async (route) => {
+  await intercept(page, '**/children?prefix=&**', async (route) => {
     await held;
     await route.continue();
   });

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { Cluster } from '../cluster.js';
-import { Viewer, screenshot, slow } from '../view.js';
+import { Viewer, intercept, screenshot, slow } from '../view.js';
 import { until } from '../wait.js';
 
 /** @type {Cluster} */ let cluster;
@@ -38,7 +38,9 @@ test('the parts of the latency are stacked, and a cause stays text', async () =>
       { member: 'node3', error: 'upgrade the member' },
     ],
   };
-  await page.route('**/console/v1/top?*', (route) => route.fulfill({ json: { ...real, latency } }));
+  await intercept(page, '**/console/v1/top?*', (route) =>
+    route.fulfill({ json: { ...real, latency } }),
+  );
   await page.reload();
   await panel.locator('.problem', { hasText: summary }).waitFor();
   await panel.getByText('The latency of node3 is missing').waitFor();

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { Cluster } from '../cluster.js';
 import { startProxy } from '../proxy.js';
-import { Viewer, slow } from '../view.js';
+import { Viewer, intercept, slow } from '../view.js';
 import { until } from '../wait.js';
 
 /** @typedef {import('playwright-core').Page} Page */
@@ -29,7 +29,8 @@ test('the page leaves a member that is cut off, or else says what that member kn
   t.after(proxy.close);
   const { page, errors, close } = await viewer.open(cluster.urls[0], 'cluster');
   const behind = await viewer.open(proxy.url, 'cluster');
-  await behind.page.route(
+  await intercept(
+    behind.page,
     (url) => !url.href.startsWith(proxy.url),
     (route) => route.abort(),
   );

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { animate } from '../animation.js';
 import { Cluster } from '../cluster.js';
-import { Viewer, violationsOf } from '../view.js';
+import { Viewer, intercept, violationsOf } from '../view.js';
 import { until } from '../wait.js';
 
 /** @typedef {import('playwright-core').Page} Page */
@@ -127,7 +127,7 @@ test('an entry that a report omits for its size is not shown as missing', async 
   const entries = [{ index: 100, term: 2, kind: 'leader' }];
   const json = { ...(await (await fetch(url)).json()), entries, applied_index: 98 };
   const { page, close } = await viewer.open(cluster.urls[1], 'log');
-  await page.route(url, (route) => route.fulfill({ json }));
+  await intercept(page, url, (route) => route.fulfill({ json }));
   await row(page, 'node2').getByText('not shown').waitFor();
   await close();
 });

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { Cluster } from '../cluster.js';
-import { Viewer } from '../view.js';
+import { Viewer, intercept } from '../view.js';
 
 /** @type {Cluster} */ let cluster;
 /** @type {Viewer} */ let viewer;
@@ -113,7 +113,7 @@ test('scans keys for locks, and reports an incomplete scan', async () => {
   const { page, errors, close } = await viewer.open(cluster.urls[0], 'keys');
   // Shrink the page size, to simulate a thousand times as many keys.
   let less = 2;
-  await page.route('**/v3/kv/range', async (route) => {
+  await intercept(page, '**/v3/kv/range', async (route) => {
     const body = route.request().postData() ?? '';
     await route.continue({ postData: body.replace('"limit":1000', `"limit":${less}`) });
   });

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
 import { Cluster } from '../cluster.js';
-import { Viewer, screenshot } from '../view.js';
+import { Viewer, intercept, screenshot } from '../view.js';
 
 /** @type {Cluster} */ let cluster;
 /** @type {Viewer} */ let viewer;
@@ -95,7 +95,7 @@ test('an import that deletes several keys requires their number', async () => {
 
 test('the console is read-only until it has loaded its settings', async () => {
   const { page, close } = await viewer.open(cluster.urls[0], 'keys/f/app/');
-  await page.route('**/settings.json', (route) => route.fulfill({ status: 502, body: '{}' }));
+  await intercept(page, '**/settings.json', (route) => route.fulfill({ status: 502, body: '{}' }));
   await page.reload();
   await page.getByRole('button', { name: 'Export…' }).waitFor();
   assert.equal(await page.getByRole('button', { name: 'Import…' }).count(), 0);

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { Cluster } from '../cluster.js';
-import { Viewer, screenshot } from '../view.js';
+import { Viewer, intercept, screenshot } from '../view.js';
 import { until } from '../wait.js';
 
 const archive = mkdtempSync(join(tmpdir(), 'kvorum-archive-'));
@@ -95,7 +95,7 @@ test('one change is reverted, and a lost response is reported as unknown', async
   const { page, errors, close } = await viewer.open(cluster.urls[0], 'time/f/one/');
   await page.getByRole('button', { name: `Revert…: revision ${bad}` }).click();
   await page.getByText('0 to create, 1 to update, 0 to delete').waitFor();
-  await page.route('**/v1/undo', (route) => route.abort(), { times: 1 });
+  await intercept(page, '**/v1/undo', (route) => route.abort(), { times: 1 });
   const confirm = page.getByRole('button', { name: 'Revert', exact: true });
   await confirm.click();
   await page.getByText('The request may have been applied').waitFor();
@@ -110,7 +110,9 @@ test('one change is reverted, and a lost response is reported as unknown', async
 
 test('the archive panel follows the archive', async () => {
   const { page, errors, close } = await viewer.open(cluster.urls[0], 'keys');
-  await page.route('**/console/v1/archive', (route) => route.fulfill({ json: { place: archive } }));
+  await intercept(page, '**/console/v1/archive', (route) =>
+    route.fulfill({ json: { place: archive } }),
+  );
   await page.clock.install();
   await page.getByRole('link', { name: 'Cluster', exact: true }).click();
   await page.getByText('The archive has no base snapshot yet.').waitFor();
