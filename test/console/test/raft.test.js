@@ -76,7 +76,8 @@ const scenes = {
     await agree(page, 'node2', 'node3');
   },
   async stale(page) {
-    await row(page, 'node2').locator('li:last-child.applied', { hasText: 'put "color"' }).waitFor();
+    const afterElection = row(page, 'node2').locator('[title^="a new leader"] ~ .applied');
+    await afterElection.filter({ hasText: 'put "color"' }).last().waitFor();
     await agree(page, 'node2', 'node3');
   },
   async overwritten(page) {
@@ -104,6 +105,28 @@ async function run(line) {
   if (line.endsWith('# fails')) return assert.rejects(output, /no leader|timed out|quorum/, line);
   const [, printed] = /# prints (\w+)$/.exec(line) ?? [];
   assert.match(await output, new RegExp(printed ?? ''), line);
+}
+
+/**
+ * Checks that the data directory of a stopped member has each entry that its row shows as applied.
+ * @param {Page} page
+ * @param {string} name
+ */
+async function checkStoredLog(page, name) {
+  const output = await cluster.paste(`kvorum inspect log kvorum-data/${name} -o json`);
+  const stored = new Map();
+  for (const line of output.trim().split('\n')) {
+    const { index, term, requests = [] } = JSON.parse(line);
+    stored.set(`${index} · term ${term}`, requests.join(' · '));
+  }
+  const cells = await row(page, name).locator('.slots .applied').all();
+  assert.ok(cells.length > 0);
+  for (const cell of cells) {
+    const position = await cell.locator('b').innerText();
+    const requests = stored.get(position);
+    assert.notEqual(requests, undefined, `${position} is not stored`);
+    if (requests) assert.equal(await cell.getAttribute('title'), requests);
+  }
 }
 
 /**
@@ -154,14 +177,12 @@ test('the manual stages each scene, and the view agrees with the data directorie
   await page.setViewportSize({ width: 390, height: 760 });
   assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 390);
 
-  // The last poll of node3 may precede the end of joint consensus, and none follows the kill.
+  // Autopilot records the replacement in its own time, so other entries can follow the put.
   await run('kvorum put last entry --endpoints 127.0.0.1:2379');
-  await row(page, 'node3').locator('li:last-child.applied', { hasText: 'put "last"' }).waitFor();
+  await row(page, 'node3').locator('.applied', { hasText: 'put "last"' }).waitFor();
   await page.getByRole('button', { name: 'Kill node3' }).click();
   await row(page, 'node3').getByText('last known at').waitFor();
-  const { log } = JSON.parse(await cluster.paste('kvorum inspect kvorum-data/node3 -o json'));
-  const newest = await row(page, 'node3').locator('.slots b').last().innerText();
-  assert.equal(newest, `${log.last_index} · term ${log.last_term}`);
+  await checkStoredLog(page, 'node3');
   await page.getByRole('button', { name: 'Start node3', exact: true }).click();
   await page.locator('.outdated').waitFor({ state: 'detached' });
   assert.deepEqual(errors, []);
