@@ -168,8 +168,8 @@ func (l *Log) add(r raftlog.Record) {
 	}
 }
 
-// Commands decodes the requests in an entry. It returns nil for an entry without requests, such as
-// a new leader's empty entry.
+// Commands decodes the requests in an entry. It returns nil unless the record has a batch; a new
+// leader's empty entry has none.
 func (d *Directory) Commands(r raftlog.Record) ([]string, error) {
 	if r.Type != "entry" || r.Config || len(r.Data) == 0 {
 		return nil, nil

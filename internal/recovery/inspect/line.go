@@ -51,8 +51,10 @@ func (l RecordLine) What() string {
 		return "entry: configuration change"
 	case l.Type != "entry":
 		return l.Type
-	case len(l.Requests) == 0:
+	case l.Requests == nil:
 		return "entry: empty (new leader)"
+	case len(l.Requests) == 0: // any member can propose an empty batch, at any point of a term
+		return "entry: no requests"
 	}
 	return "entry: " + textutil.Pluralize(len(l.Requests), "request") + ": " +
 		strings.Join(l.Requests, " | ")
