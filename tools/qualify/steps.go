@@ -43,10 +43,13 @@ var steps = slices.Concat(suites, fuzzing(), []step{{
 	name: "soak", suite: "[Soak test](#soak-test)", args: row("soak", "DURATION=2h"),
 	measures: []measure{{"faults", `: round \d+: `}},
 }}, benchmarks(), []step{{
-	name:     "bench-interfaces",
-	suite:    "[Benchmark of all interfaces](../../bench/RESULTS.md#interfaces)",
-	args:     row("bench-interfaces", "ARGS=--write"),
-	measures: []measure{{"targets", `^- \d+ of (\d+) targets are met`}},
+	name:  "bench-interfaces",
+	suite: "[Benchmark of all interfaces](../../bench/RESULTS.md#interfaces)",
+	args:  row("bench-interfaces", "ARGS=--write"),
+	measures: []measure{
+		{"targets", `^- \d+ of (\d+) targets are met`},
+		{"of them met", `^- (\d+) of \d+ targets are met`},
+	},
 }})
 
 var suites = []step{{
