@@ -30,8 +30,8 @@ var claims = []claim{
 			l.value(kvorumName, false), l.value(etcdName, false))
 	}},
 	{undoName, undoToTime + ", s", func(l line) string {
-		return fmt.Sprintf("**%s s to undo** a change of 1,000 keys among a million.",
-			l.value(kvorumName, false))
+		return fmt.Sprintf("**%s s to undo** a change of 1,000 keys among a million, on one "+
+			"member.", l.value(kvorumName, false))
 	}},
 }
 

@@ -72,7 +72,7 @@ func markdown() string {
 	}
 	b.WriteString("\n" +
 		"### Feature gates\n\n" +
-		"| Gate | Stage in etcd | Default | In Kvorum |\n" +
+		"| Gate | Stage | Default | In Kvorum |\n" +
 		"|---|---|---|---|\n")
 	for _, g := range gates {
 		here := "supported"
