@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/prometheus/procfs"
@@ -114,6 +114,9 @@ func (u *undoBench) measure(ctx context.Context, row undoRow) error {
 		if out.Updated != undoKeys {
 			return fmt.Errorf("the undo has updated %d of %d keys", out.Updated, undoKeys)
 		}
+		if out.peakBytes == 0 {
+			return errors.New("failed to read the memory of the undo from /proc")
+		}
 		mebibytes = append(mebibytes, mib(out.peakBytes+max(peaks[0]-int64(before.RssAnon), 0)))
 	}
 	u.progress.step("%s: %s: %.2f s, %.0f MiB", u.title, row.name, seconds, mebibytes)
@@ -140,13 +143,13 @@ func (u *undoBench) command(ctx context.Context, args ...string) *exec.Cmd {
 }
 
 func runForJSON(cmd *exec.Cmd) (out undoOutput, err error) {
-	var stderr strings.Builder
+	var stdout, stderr bytes.Buffer
+	cmd.Stdout = &stdout
 	cmd.Stderr = &stderr
-	text, err := cmd.Output()
+	out.peakBytes, err = runForPeakRSS(cmd)
 	if err != nil {
-		return out, fmt.Errorf("%s: %w: %s", cmd, err, stderr.String())
+		return out, fmt.Errorf("%s: %w: %s", cmd, err, &stderr)
 	}
-	out.peakBytes = cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss << 10
-	err = json.Unmarshal(text, &out)
+	err = json.Unmarshal(stdout.Bytes(), &out)
 	return out, err
 }
