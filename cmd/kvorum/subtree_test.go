@@ -77,6 +77,7 @@ func TestScriptNeedsYesWhereAUserIsPrompted(t *testing.T) {
 		{"", []string{"del", "", "--from-key", "--compact"}},
 		{"{}", []string{"subtree", "import", "-", "--prefix=/app/", "--prune"}},
 		{`{"/x": 2}`, []string{"subtree", "import", "-", "--prefix=/app", "--prune"}},
+		{"x=2", []string{"subtree", "import", "-", "--prefix=/", "--prune"}}, // from $UNSET/
 		{`{"prefix": "/app/", "keys": [{"key": "/app/x", "value": "2"}]}`,
 			[]string{"subtree", "import", "-"}},
 		{"", []string{"subtree", "rename", "/app", "/new"}},
@@ -94,6 +95,12 @@ func TestScriptNeedsYesWhereAUserIsPrompted(t *testing.T) {
 		if r := runLine(t, c.stdin, s.command(append(c.args, "--yes")...)...); r.status != 0 {
 			t.Errorf("%q with --yes: %v", c.args, r)
 		}
+	}
+	// An import may replace all keys with as many others.
+	mustRun(t, s.command(), "put /conf/old 1")
+	if r := runLine(t, "new=1", s.command("subtree", "import", "-", "--prefix=/conf/",
+		"--prune")...); r.status != 0 || !strings.Contains(r.out, "1 deleted") {
+		t.Errorf("a replacement without --yes: %v", r)
 	}
 	// A copy of more keys than intended destroys nothing.
 	expect(t, 0, s.command("subtree", "copy", "/new", "/copy"), "also selects")

@@ -161,6 +161,12 @@ func importWarning(f File, p *Plan) string {
 			return siblingWarning(f.Prefix, c.Key)
 		}
 	}
+	// This is the usual result of a truncated file, and of an empty variable in "$APP/".
+	if deleted > len(f.Entries) {
+		return fmt.Sprintf("the import deletes %s under %q, but the file has only %d; check that "+
+			"the file is complete and that the prefix is right",
+			textutil.Pluralize(deleted, "key"), f.Prefix, len(f.Entries))
+	}
 	return ""
 }
 
