@@ -138,6 +138,10 @@ func TestPastOfAPrefixSurvivesCompaction(t *testing.T) {
 		}
 		expectOutput(t, s, "diff a/ --user=ada:pw --file "+file, status, "to the file")
 	}
+	if err := os.WriteFile(file, []byte("x: {y: 1}"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	expectOutput(t, s, "diff --user=ada:pw --file "+file, exitUsage, "as in kvorum diff /app/")
 	parts, _ := filepath.Glob(filepath.Join(archive, "run-*", "base-*", "part-*"))
 	for _, part := range parts {
 		must(t)(nil, os.WriteFile(part, []byte("corrupt"), 0o600))

@@ -1,6 +1,7 @@
 package keycmd
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -87,6 +88,10 @@ func (c *diffCommand) run(cmd *cobra.Command, args []string) (differs bool, _ er
 	}
 	p, err := compare(source)
 	kv.progress.End()
+	if errors.Is(err, subtree.ErrNoPrefix) { // its remedy is the flag of an import
+		return false, usage.Errorf("the file names no prefix; specify one, as in kvorum diff " +
+			"/app/ --file FILE")
+	}
 	if err != nil {
 		return false, explainSubtreeError(err)
 	}

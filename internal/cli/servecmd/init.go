@@ -159,8 +159,8 @@ func printInitSteps(out io.Writer, dir string, r provision.Request, result provi
 		fmt.Fprintf(out, "  scp -r %s %s && ssh root@%s sh %s/install.sh%s\n", path(m.Name),
 			target, m.Host, m.Name, options)
 		if slices.Contains(r.Remove, m.Name) && !allMoved {
-			fmt.Fprintf(out, "  # If %s keeps its data, add --force. Otherwise, first run "+
-				"\"kvorum member replace\".\n", m.Name)
+			fmt.Fprintf(out, "  # If %s keeps its data, add --force. Otherwise, if the cluster "+
+				"still lists it, first run \"kvorum member replace\".\n", m.Name)
 		}
 	}
 	if allMoved {

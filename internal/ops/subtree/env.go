@@ -72,7 +72,7 @@ func decodeEnv(w *window) (File, error) {
 			return File{}, err
 		}
 	}
-	return File{Entries: set.entries, needsPrefix: errNoPrefix}, nil
+	return File{Entries: set.entries, needsPrefix: ErrNoPrefix}, nil
 }
 
 func (f File) encodeEnv(FileOptions) ([]byte, error) {

@@ -24,12 +24,15 @@ const (
 	asNested = "to import every field as a key, specify the format nested-yaml or nested-json"
 )
 
-// errNoPrefix keeps nested data and .env files, which cannot name a prefix, from being written to
+// ErrNoPrefix keeps nested data and .env files, which cannot name a prefix, from being written to
 // the root by accident.
-var errNoPrefix = errors.New("the file names no prefix; specify one, as in --prefix /app/")
+var ErrNoPrefix = errors.New("the file names no prefix; specify one, as in --prefix /app/")
 
 // SyntaxError is returned for an invalid or ambiguous file. It names the line, if there is one.
 type SyntaxError struct{ error }
+
+// Unwrap returns the cause, such as ErrNoPrefix.
+func (e *SyntaxError) Unwrap() error { return e.error }
 
 // Parse reads a file in UTF-8 or UTF-16. That is a .env file, or JSON or YAML with an export, the
 // output of "etcdctl get -w json", or a flat or nested mapping. Numbers and booleans are taken as
@@ -229,7 +232,7 @@ func (b *fileBuilder) finish() (File, error) {
 	case isNested && b.mapping.badName != nil:
 		return File{}, b.mapping.badName
 	case b.options.Format.isNested():
-		return File{Entries: b.fields.entries, needsPrefix: errNoPrefix}, nil
+		return File{Entries: b.fields.entries, needsPrefix: ErrNoPrefix}, nil
 	case b.fields.count > len(b.fields.entries) && !b.hasList:
 		return File{}, nil // a large mapping, whose remaining checks need all its keys
 	case b.fromEtcd:
@@ -288,7 +291,7 @@ func (b *fileBuilder) finishRangeResponse() (File, error) {
 func (b *fileBuilder) finishMapping() (File, error) {
 	f := File{Entries: b.fields.entries}
 	if len(b.mapping.parents) > 0 {
-		f.needsPrefix = errNoPrefix
+		f.needsPrefix = ErrNoPrefix
 	}
 	for _, e := range f.Entries {
 		if !isPrefixField(e.Key) {
