@@ -46,7 +46,8 @@ func parseURL(text string) (*url.URL, error) {
 	case "http", "https":
 		return u, checkHostURL(u, text)
 	case "unix", "unixs":
-		if SocketPath(u) == "" || u.RawQuery != "" || u.Fragment != "" || u.User != nil {
+		// url.Parse drops a final "#" without a trace, which would name another socket.
+		if SocketPath(u) == "" || u.RawQuery != "" || strings.Contains(text, "#") || u.User != nil {
 			return nil, fmt.Errorf("%q: expected %s://path/of/socket", text, u.Scheme)
 		}
 		return u, nil
