@@ -81,10 +81,15 @@ func FuzzInPlace(f *testing.F) {
 				t.Fatal(err)
 			}
 		}
+		mayBeLong := MayBeLong(command)
+		command, err := Expand(command)
+		if err != nil {
+			return // Read rejects the command before it decodes anything
+		}
 		got, source := r.inPlace(command)
 		var want pb.InternalRaftRequest
-		err := proto.Unmarshal(command, &want)
-		if err == nil && !OperationOf(&want).IsQuick() && !MayBeLong(command) {
+		err = proto.Unmarshal(command, &want)
+		if err == nil && !OperationOf(&want).IsQuick() && !mayBeLong {
 			t.Errorf("%x was misclassified as a single-key command: %v", command, &want)
 		}
 		if got == nil {
