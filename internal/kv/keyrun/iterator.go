@@ -46,6 +46,9 @@ type Iterator struct {
 	from     pebbledb.Reader
 	selected Pages
 	err      error // the first error since Reset
+	// tables, if not nil, is tried before from. pageKey is the buffer for its searches.
+	tables  *pebbledb.Scanner
+	pageKey []byte
 
 	// The current page. It need not have been read.
 	section       int         // an index of run.sections
@@ -74,9 +77,17 @@ func (it *Iterator) Reset(r *Run, from pebbledb.Reader, selected Pages) {
 	it.run = r
 	it.from = from
 	it.selected = selected
+	it.tables = nil
 	it.err = nil
 	it.valid = false
 	it.buffer = it.buffer[:0] // the same page number means another page in another run
+}
+
+// Bypass makes the iterator read its pages from tables, unless that is nil, instead of through the
+// block cache. It suits one pass over many pages. The caller must close the result after that.
+func (it *Iterator) Bypass(tables *pebbledb.TableList) *pebbledb.Scanner {
+	it.tables = tables.Scan(Bounds(it.run.ID))
+	return it.tables
 }
 
 // Err returns the first error since Reset.
@@ -375,9 +386,7 @@ func (it *Iterator) load(page uint32) bool {
 		return false
 	}
 	if len(it.buffer) == 0 || it.buffered != page {
-		var err error
-		it.buffer, err = it.run.read(it.buffer[:0], it.from, page, pageRecord)
-		if err != nil {
+		if err := it.fillBuffer(page); err != nil {
 			it.fail(err)
 			return false
 		}
@@ -385,6 +394,19 @@ func (it *Iterator) load(page uint32) bool {
 	}
 	it.pageReader.reset(it.buffer)
 	return true
+}
+
+func (it *Iterator) fillBuffer(page uint32) (err error) {
+	if it.tables != nil {
+		it.pageKey = appendRecordKey(it.pageKey[:0], it.run.ID, page, pageRecord)
+		key, value := it.tables.SeekGE(it.pageKey)
+		if bytes.Equal(key, it.pageKey) {
+			it.buffer = append(it.buffer[:0], value...)
+			return nil
+		}
+	}
+	it.buffer, err = it.run.read(it.buffer[:0], it.from, page, pageRecord)
+	return err
 }
 
 // nextInPage moves to the next change of the loaded page. The iterator is not valid at the end of

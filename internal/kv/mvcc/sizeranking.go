@@ -1,17 +1,17 @@
 package mvcc
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 // rankedRow is a row while its existing keys are counted.
 type rankedRow struct {
-	rowID
+	rowRef
 	parentBytes int // the length of the parent's name
 	size        Size
 	// liveWeight is the weight of size, and estimatedBytes that of the row's history.
@@ -26,14 +26,14 @@ func (r *rankedRow) compare(o *rankedRow) int {
 	if r.rank != o.rank {
 		return cmp.Compare(o.rank, r.rank)
 	}
-	return cmp.Or(cmp.Compare(r.depth, o.depth), r.rowID.compare(o.rowID))
+	return cmp.Or(cmp.Compare(r.depth, o.depth), r.rowRef.compare(o.rowRef))
 }
 
 // ranking keeps the largest of the rows that it is given in row order.
 type ranking struct {
 	ctx   context.Context // its budget is charged for the names in the shortlists
 	limit int
-	// open is the current row and its parents, by depth.
+	// open is the current row and its parents, by depth. Each depth reuses the buffer of its name.
 	open []rankedRow
 	// The closed rows are in two lists, so that keys which finish omits displace no prefixes.
 	prefixes, keys shortlist
@@ -49,19 +49,22 @@ type shortlist struct {
 }
 
 func newRanking(ctx context.Context, prefix string, limit int) *ranking {
-	return &ranking{ctx: ctx, limit: limit, open: []rankedRow{{rowID: rowID{name: prefix}}}}
+	total := rankedRow{rowRef: rowRef{name: []byte(prefix)}}
+	return &ranking{ctx: ctx, limit: limit, open: []rankedRow{total}}
 }
 
 // enter makes the last row of a path the current one, and returns it.
-func (r *ranking) enter(path []rowID) *rankedRow {
+func (r *ranking) enter(path []rowRef) *rankedRow {
 	shared := 1
-	for shared < min(len(path), len(r.open)) && path[shared] == r.open[shared].rowID {
+	for shared < min(len(path), len(r.open)) && path[shared].equal(r.open[shared].rowRef) {
 		shared++
 	}
 	r.closeFrom(shared)
+	r.open = slices.Grow(r.open, len(path)-shared)[:len(path)]
 	for depth := shared; depth < len(path); depth++ {
-		parentBytes := len(path[depth-1].name)
-		r.open = append(r.open, rankedRow{rowID: path[depth], parentBytes: parentBytes})
+		ref := path[depth]
+		ref.name = append(r.open[depth].name[:0], ref.name...)
+		r.open[depth] = rankedRow{rowRef: ref, parentBytes: len(path[depth-1].name)}
 	}
 	return &r.open[len(r.open)-1]
 }
@@ -89,7 +92,7 @@ func (r *ranking) keep(list *shortlist, row rankedRow) {
 	if r.err == nil {
 		r.err = budget.FromContext(r.ctx).Use(r.ctx, int64(len(row.name)))
 	}
-	row.name = strings.Clone(row.name) // a substring would keep the whole key in memory
+	row.name = bytes.Clone(row.name)
 	list.rows = append(list.rows, &row)
 	if len(list.rows) == 2*r.limit {
 		r.trim(list)
@@ -128,12 +131,12 @@ func (r *ranking) finish(minKeyRank int64) (map[rowID]*SizeRow, error) {
 		}
 	}
 	r.trim(&best)
-	total := r.open[0]
-	rows := map[rowID]*SizeRow{total.rowID: {Name: total.name, Size: total.size}}
+	total := &SizeRow{Name: string(r.open[0].name), Size: r.open[0].size}
+	rows := map[rowID]*SizeRow{{name: total.Name}: total}
 	for _, ranked := range best.rows {
-		row := &SizeRow{Name: ranked.name, IsKey: ranked.isKey, Size: ranked.size}
-		rows[ranked.rowID] = row
-		parent := rows[rowID{name: ranked.name[:ranked.parentBytes], depth: ranked.depth - 1}]
+		row := &SizeRow{Name: string(ranked.name), IsKey: ranked.isKey, Size: ranked.size}
+		rows[rowID{row.Name, ranked.depth, ranked.isKey}] = row
+		parent := rows[rowID{name: row.Name[:ranked.parentBytes], depth: ranked.depth - 1}]
 		parent.Children = append(parent.Children, row)
 	}
 	return rows, r.err

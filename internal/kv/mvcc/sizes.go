@@ -1,9 +1,9 @@
 package mvcc
 
 import (
+	"bytes"
 	"cmp"
 	"context"
-	"strings"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
 	"github.com/kvorum/kvorum/internal/util/budget"
@@ -109,7 +109,7 @@ func (s *State) Sizes(ctx context.Context, q SizesRequest) (*Sizes, error) {
 		return nil, err
 	}
 	defer budget.FromContext(ctx).Refund(q.sketchBytes)
-	scan := &sizeScan{ctx: ctx, SizesRequest: q}
+	scan := &sizeScan{ctx: ctx, SizesRequest: q, separator: []byte(q.Separator)}
 	snapshot := scan.pin(s)
 	defer snapshot.Close()
 	meta := scan.view.Meta
@@ -136,7 +136,8 @@ func (s *State) Sizes(ctx context.Context, q SizesRequest) (*Sizes, error) {
 // sizeScan is one call of Sizes.
 type sizeScan struct {
 	SizesRequest
-	ctx context.Context
+	ctx       context.Context
+	separator []byte
 
 	view                   *index.View
 	superseded, tombstones index.Garbage
@@ -146,7 +147,7 @@ type sizeScan struct {
 	compactableBytes int64
 
 	steps int
-	path  []rowID // the buffer of pathOf
+	path  []rowRef // the buffer of pathOf
 }
 
 // rowID identifies a row. The name alone does not: the key "a/" is a child of the prefix "a/".
@@ -156,9 +157,20 @@ type rowID struct {
 	isKey bool
 }
 
+// rowRef is a rowID whose name can be a part of a buffer, so that a scan allocates no names.
+type rowRef struct {
+	name  []byte
+	depth int32
+	isKey bool
+}
+
 // compare orders rows as their keys are ordered, and a prefix before its children.
-func (id rowID) compare(o rowID) int {
-	return cmp.Or(strings.Compare(id.name, o.name), cmp.Compare(id.depth, o.depth))
+func (r rowRef) compare(o rowRef) int {
+	return cmp.Or(bytes.Compare(r.name, o.name), cmp.Compare(r.depth, o.depth))
+}
+
+func (r rowRef) equal(o rowRef) bool {
+	return r.depth == o.depth && r.isKey == o.isKey && bytes.Equal(r.name, o.name)
 }
 
 // pin copies the index and the queues, and returns the matching snapshot of the database.
@@ -175,10 +187,10 @@ func (sc *sizeScan) pin(s *State) pebbledb.Snapshot {
 // estimateHistory is step 1.
 func (sc *sizeScan) estimateHistory() (*sketch, error) {
 	estimates := newSketch(sc.sketchBytes)
-	return estimates, sc.eachObsolete(func(item index.GarbageItem) {
+	return estimates, sc.eachObsolete(func(item *index.Scanned) {
 		size := sc.sizeOfObsolete(item)
 		sc.history.add(size, 1)
-		if item.DroppedAt() <= sc.view.Meta.Revision {
+		if item.DroppedAt <= sc.view.Meta.Revision {
 			sc.compactableBytes += item.SizeBytes()
 		}
 		for _, id := range sc.pathOf(item.Key)[1:] {
@@ -196,20 +208,21 @@ func (sc *sizeScan) selectRows(estimates []*counter) (map[rowID]*SizeRow, error)
 		estimates = estimates[1:]
 		ranks.enter(sc.pathOf(e.name)[:e.depth+1]).estimatedBytes = e.weight
 	}
-	var stopped error
 	keys := index.IntervalOf(PrefixRange(sc.Prefix))
-	err := sc.view.ScanExisting(keys, func(e *index.Entry) bool {
-		for len(estimates) > 0 && estimates[0].name <= e.Key {
+	err := sc.view.ScanLatest(keys, func(e *index.Scanned) error {
+		if e.Dead {
+			return sc.step()
+		}
+		for len(estimates) > 0 && bytes.Compare(estimates[0].name, e.Key) <= 0 {
 			addEstimate()
 		}
 		size := sc.sizeOfExisting(e)
 		row := ranks.enter(sc.pathOf(e.Key))
 		row.size.add(size, 1)
 		row.liveWeight += sc.weightOf(size)
-		stopped = cmp.Or(ranks.err, sc.step())
-		return stopped == nil
+		return cmp.Or(ranks.err, sc.step())
 	})
-	if err := cmp.Or(err, stopped); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	for len(estimates) > 0 {
@@ -227,7 +240,7 @@ func (sc *sizeScan) selectRows(estimates []*counter) (map[rowID]*SizeRow, error)
 func (sc *sizeScan) addHistory(rows map[rowID]*SizeRow, estimates *sketch) error {
 	incomplete := make(map[rowID]*SizeRow)
 	for id, row := range rows {
-		size, isExact := estimates.exactSize(id)
+		size, isExact := estimates.exactSize(rowRef{[]byte(id.name), id.depth, id.isKey})
 		switch {
 		case id.depth == 0:
 			row.add(sc.history, 1)
@@ -240,9 +253,9 @@ func (sc *sizeScan) addHistory(rows map[rowID]*SizeRow, estimates *sketch) error
 	if len(incomplete) == 0 {
 		return nil
 	}
-	return sc.eachObsolete(func(item index.GarbageItem) {
-		for _, id := range sc.pathOf(item.Key)[1:] {
-			if row := incomplete[id]; row != nil {
+	return sc.eachObsolete(func(item *index.Scanned) {
+		for _, r := range sc.pathOf(item.Key)[1:] {
+			if row := incomplete[rowID{string(r.name), r.depth, r.isKey}]; row != nil {
 				row.add(sc.sizeOfObsolete(item), 1)
 			}
 		}
@@ -250,23 +263,24 @@ func (sc *sizeScan) addHistory(rows map[rowID]*SizeRow, estimates *sketch) error
 }
 
 // eachObsolete calls visit for the history under the prefix.
-func (sc *sizeScan) eachObsolete(visit func(index.GarbageItem)) error {
-	filter := func(item index.GarbageItem) error {
-		if strings.HasPrefix(item.Key, sc.Prefix) {
+func (sc *sizeScan) eachObsolete(visit func(*index.Scanned)) error {
+	prefix := []byte(sc.Prefix)
+	filter := func(item *index.Scanned) error {
+		if bytes.HasPrefix(item.Key, prefix) {
 			visit(item)
 		}
 		return sc.step()
 	}
-	if err := sc.view.Disk.EachItem(sc.view.From, sc.view.Disk.Freed, filter); err != nil {
+	if err := sc.view.Disk.ScanQueue(sc.view.From, sc.view.Disk.Freed, filter); err != nil {
 		return err
 	}
-	if err := sc.superseded.EachAfter(sc.view.Meta.Compacted, filter); err != nil {
+	if err := sc.superseded.ScanAfter(sc.view.Meta.Compacted, filter); err != nil {
 		return err
 	}
-	return sc.tombstones.EachAfter(sc.view.Meta.Compacted, filter)
+	return sc.tombstones.ScanAfter(sc.view.Meta.Compacted, filter)
 }
 
-func (sc *sizeScan) sizeOfExisting(e *index.Entry) Size {
+func (sc *sizeScan) sizeOfExisting(e *index.Scanned) Size {
 	size := Size{Keys: 1, LiveBytes: e.SizeBytes()}
 	if e.Main > sc.Since {
 		// If the key existed at Since, sizeOfObsolete subtracts the revision that it had then.
@@ -277,12 +291,12 @@ func (sc *sizeScan) sizeOfExisting(e *index.Entry) Size {
 	return size
 }
 
-func (sc *sizeScan) sizeOfObsolete(item index.GarbageItem) Size {
+func (sc *sizeScan) sizeOfObsolete(item *index.Scanned) Size {
 	size := Size{HistoryBytes: item.SizeBytes()}
 	switch {
 	case item.Main > sc.Since:
 		size.GrowthBytes = size.HistoryBytes
-	case !item.Dead() && item.DroppedAt() > sc.Since:
+	case !item.Dead && item.DroppedAt > sc.Since:
 		// This was the latest revision of its key at Since.
 		size.KeyGrowth = -1
 		size.LiveGrowthBytes = -size.HistoryBytes
@@ -299,18 +313,18 @@ func (sc *sizeScan) weightOf(size Size) int64 {
 }
 
 // pathOf returns the rows that contain a key, by depth. The result is valid until the next call.
-func (sc *sizeScan) pathOf(key string) []rowID {
-	path := append(sc.path[:0], rowID{name: sc.Prefix})
+func (sc *sizeScan) pathOf(key []byte) []rowRef {
+	path := append(sc.path[:0], rowRef{name: key[:len(sc.Prefix)]})
 	for end := len(sc.Prefix); len(path) <= sc.Depth; {
 		// The search skips a byte. Otherwise, the first level of most stores would be only "/".
 		start := min(end+1, len(key))
-		i := strings.Index(key[start:], sc.Separator)
+		i := bytes.Index(key[start:], sc.separator)
 		if i < 0 {
-			path = append(path, rowID{name: key, depth: int32(len(path)), isKey: true})
+			path = append(path, rowRef{name: key, depth: int32(len(path)), isKey: true})
 			break
 		}
 		end = start + i + len(sc.Separator)
-		path = append(path, rowID{name: key[:end], depth: int32(len(path))})
+		path = append(path, rowRef{name: key[:end], depth: int32(len(path))})
 	}
 	sc.path = path
 	return path

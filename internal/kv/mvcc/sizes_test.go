@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"unsafe"
 
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/budget"
@@ -179,7 +179,11 @@ func TestSizesMatchModel(t *testing.T) {
 		opts := Options{IndexBytes: int64(seed%2) * (1 + r.Int64N(4096<<r.IntN(4)))}
 		s := openState(t, openDB(t), opts)
 		m := &sizeModel{changes: make(map[string][]modelChange)}
+		s.db.SetCacheBytes(1) // the scans read what is flushed directly from the tables
 		for step := range 40 {
+			if r.IntN(3) == 0 {
+				must(t, s.db.Flush())
+			}
 			m.mutate(t, s, r)
 			for range r.IntN(1 << r.IntN(9)) {
 				must(t, randomStep(s, r))
@@ -269,19 +273,29 @@ func TestSizesVisitHistoryOnce(t *testing.T) {
 	}
 }
 
-// TestSizesDoNotRetainLongKeys covers keys from the disk, which only the scan keeps in memory.
-func TestSizesDoNotRetainLongKeys(t *testing.T) {
-	const key = "prefix/and a long rest"
-	scan := sizeScan{SizesRequest: SizesRequest{Separator: "/", Depth: 1}}
-	estimates := newSketch(maxSketchBytes)
-	estimates.add(scan.pathOf(key)[1], Size{}, 1)
-	ranks := newRanking(t.Context(), "", 1)
-	ranks.enter(scan.pathOf(key))
-	ranks.closeFrom(1)
-	for _, name := range []string{estimates.counters[0].name, ranks.prefixes.rows[0].name} {
-		if unsafe.StringData(name) == unsafe.StringData(key) {
-			t.Errorf("%q keeps the whole key in memory", name)
+// TestSizesAllocateNothingPerRevision guards against garbage collections, which delay requests.
+func TestSizesAllocateNothingPerRevision(t *testing.T) {
+	const keys = 20_000
+	s := openState(t, openDB(t), Options{IndexBytes: 1 << 20})
+	for range 2 {
+		write(t, s, func(w *Writer) {
+			for i := range keys {
+				w.Put(fmt.Appendf(nil, "/k/%d", i), make([]byte, 100), 0)
+			}
+		})
+		spillAll(t, s)
+	}
+	must(t, s.db.Flush())
+	s.db.SetCacheBytes(1)
+	allocations := testing.AllocsPerRun(1, func() {
+		got, err := s.Sizes(t.Context(), SizesRequest{Separator: ":", Depth: 1, Limit: 1})
+		must(t, err)
+		if got.Total.Keys != keys || got.Total.HistoryBytes != got.Total.LiveBytes {
+			t.Errorf("got %+v", got.Total.Size)
 		}
+	})
+	if allocations > keys/8 {
+		t.Errorf("got %v allocations for %d keys", allocations, keys)
 	}
 }
 
@@ -302,5 +316,24 @@ func TestSizesRespectBudgetAndCancellation(t *testing.T) {
 	_, err := s.Sizes(ctx, SizesRequest{Separator: "/", Depth: 1, Limit: 5, Pause: pause})
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v after the cancellation", err)
+	}
+}
+
+// TestSizesIgnoreADiscardedIndex leaves records in the tables whose keys the next index reuses.
+func TestSizesIgnoreADiscardedIndex(t *testing.T) {
+	db := openDB(t)
+	db.SetCacheBytes(1)
+	// The first index has other contents than the second, because its limits differ.
+	for _, indexBytes := range []int64{16 << 10, 64 << 10} {
+		s := openState(t, db, Options{IndexBytes: indexBytes})
+		overwriteKeys(t, s)
+		spillAll(t, s)
+		got, err := s.Sizes(t.Context(), SizesRequest{Separator: "/", Depth: 1, Limit: 1})
+		must(t, err)
+		if got.Total.Keys != 1000 || got.Total.Bytes() != s.LogicalBytes() {
+			t.Errorf("got %+v, want %d bytes", got.Total.Size, s.LogicalBytes())
+		}
+		must(t, db.Delete([]byte(index.DiskHeaderKey)))
+		must(t, db.Flush())
 	}
 }

@@ -1,8 +1,8 @@
 package mvcc
 
 import (
+	"hash/maphash"
 	"slices"
-	"strings"
 )
 
 const (
@@ -17,8 +17,13 @@ const (
 // Data Streams" (2017). When it is full, it subtracts the median from all counters, which frees at
 // least half of them.
 type sketch struct {
-	counters            []counter
-	positions           map[rowID]int // in counters
+	counters []counter
+	// positions has the positions in counters by a hash; see find. A map by name would need a
+	// string for each row.
+	positions map[uint64]int
+	seed      maphash.Seed
+	// names holds the names of the counters, in their order.
+	names               []byte
 	usedBytes, maxBytes int64
 	// errorBytes is the total of those medians. No weight is too high, or too low by more.
 	errorBytes int64
@@ -28,7 +33,7 @@ type sketch struct {
 
 // counter is a row of a sketch.
 type counter struct {
-	rowID
+	rowRef
 	weight int64
 	// size is the sum since the counter was created. isComplete is set if that was before the first
 	// purge, so that no earlier counter of the row can have been dropped.
@@ -37,26 +42,43 @@ type counter struct {
 }
 
 func newSketch(maxBytes int64) *sketch {
-	return &sketch{positions: make(map[rowID]int), maxBytes: maxBytes}
+	return &sketch{positions: make(map[uint64]int), seed: maphash.MakeSeed(), maxBytes: maxBytes}
 }
 
-func (s *sketch) add(id rowID, size Size, weight int64) {
-	if i, ok := s.positions[id]; ok {
-		s.counters[i].weight += weight
-		s.counters[i].size.add(size, 1)
+// find returns the counter of a row, or else the key in s.positions that is free for it.
+func (s *sketch) find(row rowRef) (_ *counter, free uint64) {
+	for hash := maphash.Bytes(s.seed, row.name); ; hash++ {
+		i, ok := s.positions[hash]
+		if !ok {
+			return nil, hash
+		}
+		if c := &s.counters[i]; c.equal(row) {
+			return c, 0
+		}
+	}
+}
+
+func (s *sketch) add(row rowRef, size Size, weight int64) {
+	c, free := s.find(row)
+	if c != nil {
+		c.weight += weight
+		c.size.add(size, 1)
 		return
 	}
-	if !id.isKey {
-		id.name = strings.Clone(id.name) // a substring would keep the whole key in memory
-	}
-	s.insert(counter{rowID: id, weight: weight, size: size, isComplete: !s.hasPurged})
+	s.insert(free, counter{rowRef: row, weight: weight, size: size, isComplete: !s.hasPurged})
 	if s.usedBytes > s.maxBytes {
 		s.purge()
 	}
 }
 
-func (s *sketch) insert(c counter) {
-	s.positions[c.rowID] = len(s.counters)
+func (s *sketch) insert(free uint64, c counter) {
+	if n := len(s.counters); n == cap(s.counters) {
+		// The slower growth of append would leave four times the final size as garbage.
+		s.counters = slices.Grow(s.counters, n)
+	}
+	s.names = append(s.names, c.name...)
+	c.name = s.names[len(s.names)-len(c.name):]
+	s.positions[free] = len(s.counters)
 	s.counters = append(s.counters, c)
 	s.usedBytes += counterBytes + int64(len(c.name))
 }
@@ -72,25 +94,28 @@ func (s *sketch) purge() {
 	s.hasPurged = true
 
 	all := s.counters
-	s.counters = all[:0] // the remaining counters move to the front
+	// The remaining counters and their names move to the front.
+	s.counters = all[:0]
+	s.names = s.names[:0]
 	s.usedBytes = 0
 	clear(s.positions)
 	for _, c := range all {
 		if c.weight > median {
 			c.weight -= median
-			s.insert(c)
+			_, free := s.find(c.rowRef)
+			s.insert(free, c)
 		}
 	}
-	clear(all[len(s.counters):]) // frees the names
+	clear(all[len(s.counters):]) // frees the arrays that names has outgrown
 }
 
 // exactSize returns the sum of all sizes that were added to a row, if the sketch has it.
-func (s *sketch) exactSize(id rowID) (_ Size, ok bool) {
-	i, ok := s.positions[id]
-	if !ok {
+func (s *sketch) exactSize(row rowRef) (_ Size, ok bool) {
+	c, _ := s.find(row)
+	if c == nil {
 		return Size{}, !s.hasPurged
 	}
-	return s.counters[i].size, s.counters[i].isComplete
+	return c.size, c.isComplete
 }
 
 // sorted returns the counters in row order.
@@ -99,6 +124,6 @@ func (s *sketch) sorted() []*counter {
 	for i := range all {
 		all[i] = &s.counters[i]
 	}
-	slices.SortFunc(all, func(a, b *counter) int { return a.compare(b.rowID) })
+	slices.SortFunc(all, func(a, b *counter) int { return a.compare(b.rowRef) })
 	return all
 }

@@ -10,7 +10,7 @@
 // A handle is a small value that refers to Pebble's object, and has the same rules for concurrency.
 // Writes are not synced: the databases have no write-ahead log, so only a flush makes data durable.
 //
-// Large reads of keys that never change can bypass the block cache; see TableList.
+// Large reads of keys that never change can bypass the block cache; see TableList and Scanner.
 //
 // Compactions follow the rule of package disk; see space.go. The package starts no goroutines
 // of its own, except for the timer that retries a compaction.

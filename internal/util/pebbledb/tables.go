@@ -16,6 +16,8 @@ const (
 	BlockBytes = 8 << 10
 	// minTableReadBytes is the least amount of blocks that justifies opening an SSTable.
 	minTableReadBytes = 16 * BlockBytes
+	// blockBuffers holds two levels of an index, and a block before and after its decompression.
+	blockBuffers = 4
 )
 
 // tableFiles has what a TableList needs of a database.
@@ -25,6 +27,8 @@ type tableFiles struct {
 	dir     string
 	// cacheBytes is the size of the block cache, or 0 if it is unknown.
 	cacheBytes atomic.Int64
+	// hasUnflushedDeletions is set, for good, if FlushDeletions has lacked disk space.
+	hasUnflushedDeletions atomic.Bool
 }
 
 // SetCacheBytes reports the current size of the block cache, which enables ListTables.
@@ -47,6 +51,7 @@ type TableList struct {
 type listedTable struct {
 	name        string
 	first, last []byte
+	sizeBytes   int64
 }
 
 // ListTables returns the SSTables within bounds, for a read whose blocks take about readBytes. It
@@ -68,7 +73,7 @@ func (r Reader) ListTables(b Bounds, readBytes int64) *TableList {
 		for _, t := range slices.Backward(level) { // L0 starts with its oldest table
 			l.tables = append(l.tables, listedTable{
 				name: t.BackingSSTNum.String() + ".sst", first: t.Smallest.UserKey,
-				last: t.Largest.UserKey,
+				last: t.Largest.UserKey, sizeBytes: int64(t.Size),
 			})
 		}
 	}
@@ -99,7 +104,7 @@ func (l *TableList) Read(
 ) ([]Outcome, error) {
 	outcomes := make([]Outcome, len(keys))
 	var buffers block.BufferPool
-	buffers.Init(4) // two levels of the index, and a block before and after its decompression
+	buffers.Init(blockBuffers)
 	defer buffers.Release()
 	for _, t := range l.tables {
 		from, _ := slices.BinarySearchFunc(keys, t.first, bytes.Compare)
@@ -113,7 +118,7 @@ func (l *TableList) Read(
 		if int64(len(wanted))*int64(max(valueBytes, BlockBytes)) < minTableReadBytes {
 			continue
 		}
-		if err := readTable(l.files, t.name, &buffers, keys, wanted, outcomes, visit); err != nil {
+		if err := readTable(l.files, t, &buffers, keys, wanted, outcomes, visit); err != nil {
 			return nil, err
 		}
 	}
@@ -122,10 +127,10 @@ func (l *TableList) Read(
 
 // readTable implements Read for the wanted keys of one table. They stay Declined if it fails.
 func readTable(
-	files *tableFiles, name string, buffers *block.BufferPool, keys [][]byte, wanted []int,
+	files *tableFiles, t listedTable, buffers *block.BufferPool, keys [][]byte, wanted []int,
 	outcomes []Outcome, visit func(i int, value []byte) error,
 ) error {
-	table, err := openTable(files, name)
+	table, err := openTable(files, t, false)
 	if err != nil {
 		return nil
 	}
@@ -151,8 +156,7 @@ func readTable(
 			return nil
 		case kv == nil || !bytes.Equal(kv.K.UserKey, keys[i]):
 			outcomes[i] = NotFound
-		case kv.Kind() == pebble.InternalKeyKindSet,
-			kv.Kind() == pebble.InternalKeyKindSetWithDelete:
+		case hasValue(kv.Kind()):
 			value, _, err := kv.Value(nil)
 			if err != nil {
 				return nil
@@ -166,11 +170,19 @@ func readTable(
 	return nil
 }
 
-func openTable(files *tableFiles, name string) (*sstable.Reader, error) {
+func hasValue(kind pebble.InternalKeyKind) bool {
+	return kind == pebble.InternalKeyKindSet || kind == pebble.InternalKeyKindSetWithDelete
+}
+
+func openTable(files *tableFiles, t listedTable, readAhead bool) (*sstable.Reader, error) {
 	options := files.options.(*pebble.Options)
-	file, err := options.FS.Open(options.FS.PathJoin(files.dir, name))
+	var file sstable.ReadableFile
+	file, err := options.FS.Open(options.FS.PathJoin(files.dir, t.name))
 	if err != nil {
 		return nil, err
+	}
+	if readAhead {
+		file = &readAheadFile{ReadableFile: file, sizeBytes: t.sizeBytes}
 	}
 	readable, err := sstable.NewSimpleReadable(file)
 	if err != nil {

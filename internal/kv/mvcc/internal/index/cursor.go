@@ -21,8 +21,6 @@ type Cursor struct {
 	ExistenceOnly bool
 	// values selects whether the entries from the runs include their small values.
 	values Values
-	// reused, if set, receives every entry from the runs, which is then valid until the next move.
-	reused *Entry
 
 	view *View
 	// trees and runs are ordered newest first.
@@ -162,16 +160,24 @@ func (c *Cursor) load() {
 	}
 }
 
-// front returns the latest change of the lowest key at any of the positions, or nil. The parts are
+// front returns the latest change of the lowest key at any of the positions, or nil.
+func (c *Cursor) front() *Entry {
+	e, run := c.lowest()
+	if run != nil {
+		return storedEntry(run, string(run.Key()), c.values)
+	}
+	return e
+}
+
+// lowest is like front, but returns the iterator instead if the change is in a run. The parts are
 // ordered newest first, so the first one that has the key wins.
-func (c *Cursor) front() (first *Entry) {
+func (c *Cursor) lowest() (first *Entry, run *keyrun.Iterator) {
 	for i := range c.trees {
 		e := c.trees[i].entry()
 		if e != nil && (first == nil || e.Key < first.Key) {
 			first = e
 		}
 	}
-	var run *keyrun.Iterator
 	for i := range c.runs {
 		it := &c.runs[i]
 		if it.Valid() && (run == nil || bytes.Compare(it.Key(), run.Key()) < 0) {
@@ -179,9 +185,9 @@ func (c *Cursor) front() (first *Entry) {
 		}
 	}
 	if run != nil && (first == nil || string(run.Key()) < first.Key) {
-		return storedEntry(run, string(run.Key()), c.values, c.reused)
+		return nil, run
 	}
-	return first
+	return first, nil
 }
 
 // suffices reports whether e describes its key at the cursor's revision without lower layers.

@@ -66,6 +66,10 @@ func DeleteUnused(db pebbledb.DB, unused ...pebbledb.Bounds) error {
 	if err := b.Commit(); err != nil {
 		return err
 	}
+	// The IDs of runs and the offsets of the queue are used again.
+	if err := db.FlushDeletions(); err != nil {
+		return err
+	}
 	if db.FitsEasily(disk.MaxReserveBytes) {
 		return nil
 	}

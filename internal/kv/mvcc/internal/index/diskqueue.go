@@ -51,16 +51,25 @@ func AppendQueueValue(b []byte, item GarbageItem) []byte {
 }
 
 func decodeQueueItem(key, value []byte) (GarbageItem, error) {
+	item, itemKey, err := decodeQueueFields(key, value)
+	item.Key = string(itemKey)
+	return item, err
+}
+
+// decodeQueueFields returns the item's Key separately, as a part of value.
+func decodeQueueFields(key, value []byte) (_ GarbageItem, itemKey []byte, _ error) {
 	if len(key) != queueKeyBytes {
-		return GarbageItem{}, fmt.Errorf("%w: queue key %x", ErrCorruptIndex, key)
+		return GarbageItem{}, nil, fmt.Errorf("%w: queue key %x", ErrCorruptIndex, key)
 	}
 	total := int64(binary.BigEndian.Uint64(key[queueTotalOffset:]))
 	if total < 0 {
-		return GarbageItem{}, fmt.Errorf("%w: negative queue offset %d", ErrCorruptIndex, total)
+		return GarbageItem{}, nil, fmt.Errorf("%w: negative queue offset %d", ErrCorruptIndex,
+			total)
 	}
 	if len(value) < DiskItemBytes {
-		return GarbageItem{}, fmt.Errorf("%w: the queue item that ends at %d has only %d bytes",
-			ErrCorruptIndex, total, len(value))
+		return GarbageItem{}, nil, fmt.Errorf(
+			"%w: the queue item that ends at %d has only %d bytes", ErrCorruptIndex, total,
+			len(value))
 	}
 	return GarbageItem{
 		Total: total,
@@ -68,8 +77,7 @@ func decodeQueueItem(key, value []byte) (GarbageItem, error) {
 		Main:  int64(binary.BigEndian.Uint64(value[queueMainOffset:])),
 		Sub:   binary.BigEndian.Uint32(value[queueSubOffset:]),
 		sized: binary.BigEndian.Uint32(value[queueSizedOffset:]),
-		Key:   string(value[DiskItemBytes:]),
-	}, nil
+	}, value[DiskItemBytes:], nil
 }
 
 // QueueReader reads the disk queue as it was when the reader was created.
@@ -84,11 +92,6 @@ func NewQueueReader(from pebbledb.Reader) (QueueReader, error) {
 // Item returns the item that covers an offset.
 func (q QueueReader) Item(offset int64) (GarbageItem, error) {
 	found := q.SeekGE(AppendQueueKey(nil, offset+1)) // the first item that ends after the offset
-	return q.current(found, offset)
-}
-
-// current returns the item at which a move has arrived, which must cover the offset.
-func (q QueueReader) current(found bool, offset int64) (GarbageItem, error) {
 	missing := func() error {
 		return fmt.Errorf("%w: the queue lacks offset %d", ErrCorruptIndex, offset)
 	}
@@ -134,31 +137,4 @@ func (d Disk) UpTo(from pebbledb.Reader, at int64) (_ int64, err error) {
 		}
 	}
 	return low, nil
-}
-
-// VerifyQueue reads every item, and checks that none is missing.
-func (d Disk) VerifyQueue(from pebbledb.Reader) error {
-	return d.EachItem(from, d.Dequeued, func(GarbageItem) error { return nil })
-}
-
-// EachItem calls visit for the items from an offset onward, in order, until it fails.
-func (d Disk) EachItem(
-	from pebbledb.Reader, offset int64, visit func(GarbageItem) error,
-) (err error) {
-	if offset >= d.Total {
-		return nil
-	}
-	q, err := NewQueueReader(from)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, q.Close()) }()
-	for item, err := q.Item(offset); ; item, err = q.current(q.Next(), item.Total) {
-		if err != nil {
-			return err
-		}
-		if err := visit(item); err != nil || item.Total >= d.Total {
-			return err
-		}
-	}
 }

@@ -39,7 +39,7 @@ func findInRuns(from pebbledb.Reader, runs []*keyrun.Run, key string, at int64) 
 		var e *Entry
 		it.Reset(r, from, keyrun.Pages{})
 		if r.First <= at && it.Find(key, hash) {
-			e = storedEntry(it, key, WithValues, nil)
+			e = storedEntry(it, key, WithValues)
 		}
 		if e != nil && e.Main > at {
 			e = e.withChangeAt(it, at) // nil if an older run has the change
@@ -54,25 +54,14 @@ func findInRuns(from pebbledb.Reader, runs []*keyrun.Run, key string, at int64) 
 	return nil, nil
 }
 
-// storedEntry converts the latest change of key in a run. It overwrites and returns e, unless that
-// is nil. It returns nil after an error.
-func storedEntry(it *keyrun.Iterator, key string, values Values, e *Entry) *Entry {
+// storedEntry converts the latest change of key in a run. It returns nil after an error.
+func storedEntry(it *keyrun.Iterator, key string, values Values) *Entry {
 	c := it.Change()
 	if c == nil {
 		return nil
 	}
-	if e == nil {
-		e = new(Entry)
-	}
-	*e = Entry{
-		Key: key, Main: c.Main, Sub: c.Sub, Create: c.Create, Version: c.Version,
-		sized: c.ValueBytes & valueBits,
-	}
-	if c.Deleted {
-		e.sized |= deadBit
-	}
-	if c.Followed {
-		e.sized |= followedBit
+	e := &Entry{
+		Key: key, Main: c.Main, Sub: c.Sub, Create: c.Create, Version: c.Version, sized: sizedOf(c),
 	}
 	if c.Lease != 0 {
 		e.more = &history{lease: c.Lease}

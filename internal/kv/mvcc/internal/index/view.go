@@ -145,15 +145,6 @@ func (v *View) AscendExisting(iv Interval, values Values, visit func(*Entry) boo
 	})
 }
 
-// ScanExisting is like AscendExisting without values, but an entry is valid only during its visit.
-// That saves most of the garbage of a pass over the disk index. iv must not be a single key.
-func (v *View) ScanExisting(iv Interval, visit func(*Entry) bool) error {
-	c := v.Cursor(v.Meta.Revision, ExistingKeys)
-	c.reused = new(Entry)
-	c.ascendOverGaps(iv, func(e *Entry) bool { return e.Dead() || visit(e) })
-	return c.Failure()
-}
-
 // CountAt returns the number of keys in iv that existed at a revision.
 func (v *View) CountAt(ctx context.Context, iv Interval, at int64) (count int64, err error) {
 	switch {
