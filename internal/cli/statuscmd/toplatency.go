@@ -47,6 +47,9 @@ func printLatency(out io.Writer, top monitor.Top) {
 	default:
 		fmt.Fprintln(out, "No member or client was found to slow requests down.")
 	}
+	if l.Advice != "" {
+		fmt.Fprintln(out, l.Advice)
+	}
 	for _, c := range l.Notes {
 		fmt.Fprintf(out, "Little or no effect on requests, %s: %s\n", period(c), c.Message)
 	}

@@ -51,6 +51,7 @@ const (
 	HeavyLists      CauseKind = "heavy_lists"
 	ThrottledClient CauseKind = "throttled_client"
 	LeaderElection  CauseKind = "leader_election"
+	PausedMember    CauseKind = "paused_member"
 )
 
 // Cause is something that was abnormal for a period.
@@ -140,12 +141,9 @@ func (in interval) causes(served []servedBy) findings {
 				found.add(Culprit{Kind: ThrottledClient, Client: u.Client},
 					evidence{took: float64(u.Millis / u.Count), delay: throttled * s.Requests})
 			}
-			unexplained := s.Queueing - throttled + s.Unknown
-			if own != nil && own.Election && s.matters(unexplained) {
-				found.add(Culprit{Kind: LeaderElection}, evidence{delay: unexplained * s.Requests})
-			}
 		}
 	}
+	in.addOutages(&found, served)
 	return found
 }
 
@@ -168,6 +166,9 @@ func (in interval) notes() (found findings) {
 		s := in.sample(m.id)
 		if s != nil && s.Sync.Total >= noteFactor*minDelay {
 			in.addSlowDisk(&found, m.id, noteFactor*slowMeanSync, 0)
+		}
+		if took := in.pauseOf(m); took > 0 {
+			found.add(Culprit{Kind: PausedMember, Member: m.name}, evidence{took: took})
 		}
 		for _, peer := range in.members[:i] {
 			in.addSlowLink(&found, linkBetween(m.id, peer.id), noteFactor*slowRoundTrip, 0)

@@ -9,6 +9,10 @@ import (
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
+// queueingAdvice names what a member cannot tell apart.
+const queueingAdvice = `Requests queue, which load, a lack of CPU time or packet loss can cause: ` +
+	`check the busiest clients and the machines, and run "kvorum check network".`
+
 // describe sets the texts of a cause. A tenant cannot act on the machines.
 func (c *Cause) describe(isTenant bool) {
 	took := FormatMillis(c.took)
@@ -47,9 +51,14 @@ func (c *Cause) describe(isTenant bool) {
 	case LeaderElection:
 		c.Summary, detail = "leader election", "requests wait for a new leader"
 		c.Remedy = `run "kvorum status", and look for the reason in the former leader's log`
+	case PausedMember:
+		c.Summary = "pause of " + member
+		detail = "its process did not run for at least " + took
+		c.Remedy = fmt.Sprintf("check the machine of %s for swapping, CPU limits, a stopped "+
+			"process or a frozen virtual machine", member)
 	}
 	c.Message = c.Summary + ": " + detail
-	if isTenant && (c.Kind == SlowDisk || c.Kind == SlowLink) {
+	if isTenant && (c.Kind == SlowDisk || c.Kind == SlowLink || c.Kind == PausedMember) {
 		c.Remedy = "notify the operator of the root cluster"
 	}
 }

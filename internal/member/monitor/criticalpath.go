@@ -27,6 +27,7 @@ type memberTimes struct {
 	// stages is keyed by stageSample.Start. It is empty if the member has not reported.
 	stages  map[int64]*stageSample
 	timings []traffic.Timings
+	pauses  []pause // those of stages
 }
 
 // interval is the cluster during one traffic.Interval.
@@ -166,6 +167,13 @@ func (in interval) addLink(p *path, l peerLink) {
 	p.links = append(p.links, l)
 }
 
+// voters returns the voters as the sample's own member sees them, which may include itself.
+func (s *stageSample) voters(own group.MemberID) []linkTiming {
+	self := linkTiming{Peer: own, Learner: s.Learner, Connected: true}
+	return slices.DeleteFunc(append([]linkTiming{self}, s.Links...),
+		func(l linkTiming) bool { return l.Learner })
+}
+
 // votes returns the path to each voter's confirmation that is known, and the number required.
 func (in interval) votes(
 	leader, at group.MemberID, kind traffic.Kind, seconds float64,
@@ -175,10 +183,7 @@ func (in interval) votes(
 	if in.sample(leader) == nil {
 		viewer = at
 	}
-	view := in.sample(viewer)
-	self := linkTiming{Peer: viewer, Learner: view.Learner, Connected: true}
-	voters := slices.DeleteFunc(append([]linkTiming{self}, view.Links...),
-		func(l linkTiming) bool { return l.Learner })
+	voters := in.sample(viewer).voters(viewer)
 	quorum = len(voters)/2 + 1
 	connected := 0
 	var withoutDisk []path

@@ -13,9 +13,11 @@ import (
 type Latency struct {
 	Splits
 	// Causes lists what has made requests slow, by descending delay. It is empty if nothing was
-	// abnormal. Notes lists slow disks and links that have not made requests slow.
+	// abnormal. Notes lists disks, links and pauses that have not made requests slow.
 	Causes []Cause `json:"causes"`
 	Notes  []Cause `json:"notes"`
+	// Advice, if set, is the next step for requests that queue without a known cause.
+	Advice string `json:"advice,omitempty"`
 	// Missing lists the members whose requests, disks and links are unknown for some of the time.
 	Missing []MissingMember `json:"missing"`
 	// Timeline has a point for each interval with requests, oldest first.
@@ -122,6 +124,11 @@ func explainLatency(members []*memberTimes) *Latency {
 		}
 	}
 	l.Causes = causes.sorted()
+	for _, s := range l.kinds() {
+		if len(l.Causes) == 0 && s.matters(s.Queueing) {
+			l.Advice = queueingAdvice
+		}
+	}
 	// The interval in which a fault begins or ends often has too few slow requests for a cause.
 	l.Notes = slices.DeleteFunc(notes.sorted(), func(note Cause) bool {
 		return slices.ContainsFunc(l.Causes, func(c Cause) bool { return c.Kind == note.Kind })

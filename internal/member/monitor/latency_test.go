@@ -34,6 +34,9 @@ type scene struct {
 	count    float32 // of each member's writes; 200 if it is 0
 	lister   traffic.Usage
 	election bool
+	// longest is the wait of the slowest write, and paused how long each member did not run.
+	longest float32
+	paused  [4]float32
 	// silent reports nothing. down is also disconnected.
 	silent, down group.MemberID
 }
@@ -64,6 +67,9 @@ func (s scene) record(r *memberTop, id group.MemberID, start int64, noise func()
 		Sync:  stageTime{count, count * (1 + s.sync[id]) * noise()},
 		Apply: stageTime{count, count * (0.1 + s.apply[id]) * noise()},
 	}
+	if s.paused[id] > 0 {
+		sample.Pause = pause{End: start + 5, Took: s.paused[id]}
+	}
 	for peer := group.MemberID(1); peer <= 3; peer++ {
 		best := 0.2 + s.distance
 		took := best + s.delay[id] + s.delay[peer]
@@ -85,7 +91,7 @@ func (s scene) record(r *memberTop, id group.MemberID, start int64, noise func()
 	t := traffic.Timings{Start: time.Unix(start, 0), Seconds: 10, Cost: count + s.lister.Cost}
 	t.Kinds[traffic.Write] = traffic.Timing{
 		Count: count, Quorum: count, Total: count * s.writes[id] * noise(),
-		Throttled: count * s.throttled,
+		Throttled: count * s.throttled, Longest: s.longest,
 	}
 	t.Lister = s.lister
 	if s.throttled > 0 {
@@ -161,6 +167,20 @@ func TestLatencyCauses(t *testing.T) {
 			"queueing", "throttling of user batch at 10.0.0.9 (grpc)", ""},
 		"election": {scene{election: true, writes: at{2: 300}}, "queueing", "leader election", ""},
 		"handover": {scene{election: true, writes: at{2: 1.6}}, "disk", "", ""},
+		"election for one write of many": {
+			scene{election: true, count: 5000, longest: 1200, writes: at{2: 1.6}},
+			"disk", "leader election", ""},
+		"both followers' pauses": {
+			scene{paused: at{2: 900, 3: 900}, longest: 900, writes: at{1: 30}},
+			"queueing", "pause of m2; pause of m3", ""},
+		"only follower's pause": {scene{down: 2, paused: at{3: 900}, writes: at{1: 30}},
+			"queueing", "pause of m3", ""},
+		"leader's pause": {scene{paused: at{1: 900}, longest: 900, writes: at{2: 30}},
+			"queueing", "pause of m1", ""},
+		"serving follower's pause": {scene{paused: at{3: 900}, writes: at{3: 1.6}},
+			"disk", "pause of m3", ""},
+		"idle follower's pause, busy": {scene{paused: at{3: 900}, writes: at{1: 60}},
+			"queueing", "", "pause of m3"},
 		"old follower may be the slow one": {scene{silent: 2, down: 3, writes: at{1: 60}},
 			"unknown", "", ""},
 		"old follower is not needed": {scene{silent: 2, writes: at{1: 60}}, "queueing", "", ""},
@@ -178,6 +198,7 @@ func TestLatencyCauses(t *testing.T) {
 			}
 			sum := w.Queueing + w.Disk + w.Network + w.Apply + w.Unknown
 			if summaries(l.Causes) != c.causes || summaries(l.Notes) != c.notes ||
+				(l.Advice != "") != (c.causes == "" && c.largest == "queueing") ||
 				parts[c.largest] < w.Total/2 || math.Abs(sum-w.Total) > 0.01 {
 				t.Errorf("%s, seed %d: got causes %q, notes %q and %+v", name, seed,
 					summaries(l.Causes), summaries(l.Notes), w)
@@ -198,6 +219,15 @@ func TestLatencyAcrossALeaderChange(t *testing.T) {
 	}
 	if c := l.Causes[0]; c.From.Unix() != 10 || c.To.Unix() != 30 {
 		t.Errorf("the cause lasts from %v to %v, want the second and third interval", c.From, c.To)
+	}
+}
+
+func TestElectionIsSampledAfterTheWriteHasEnded(t *testing.T) {
+	delayed := scene{longest: 1200, writes: [4]float32{2: 8}}
+	sampled := scene{election: true, leader: 3, writes: [4]float32{2: 1.6}}
+	l := explainLatency(membersOf(func() float32 { return 1 }, delayed, sampled))
+	if summaries(l.Causes) != "leader election" || l.Causes[0].To.Unix() != 10 {
+		t.Errorf("got %+v", l)
 	}
 }
 
@@ -276,7 +306,7 @@ func TestCausesHideTheClientsOfOtherUsers(t *testing.T) {
 }
 
 func TestCauseQuotesMemberNames(t *testing.T) {
-	for _, kind := range []CauseKind{SlowDisk, SlowLink, SlowApply} {
+	for _, kind := range []CauseKind{SlowDisk, SlowLink, SlowApply, PausedMember} {
 		c := Cause{Culprit: Culprit{Kind: kind, Member: "a\x1b[2J", Peer: "b\n"}}
 		c.describe(false)
 		if strings.ContainsAny(c.Message+c.Remedy, "\x1b\n") {

@@ -25,6 +25,22 @@ type stageSample struct {
 	Sync     stageTime    `json:"sync,omitzero"`
 	Apply    stageTime    `json:"apply,omitzero"`
 	Links    []linkTiming `json:"links"`
+	// Pause is the longest pause that was noticed in the interval.
+	Pause pause `json:"pause,omitzero"`
+}
+
+// pause is a time for which the process did not run.
+type pause struct {
+	// End is Unix time. Took is the least that the pause has lasted; it can be a rateInterval more.
+	End  int64   `json:"end"`
+	Took float32 `json:"took"`
+}
+
+// overlaps reports whether a pause can have delayed a request that has ended in an interval.
+func (p pause) overlaps(start int64) bool {
+	const margin = int64(rateInterval/time.Second) + 1 // both times are rounded down
+	began := p.End - int64(p.Took/1000) - margin
+	return p.Took > 0 && began < start+intervalSeconds && p.End+1 >= start
 }
 
 // stageTime sums the operations of one stage.
@@ -79,6 +95,8 @@ type stageHistory struct {
 	idleSince time.Time
 	// resumed is when the process last resumed from a pause.
 	resumed time.Time
+	// unsampled is the longest pause since the previous sample.
+	unsampled pause
 }
 
 // If the process is paused, as by SIGSTOP or a frozen virtual machine, the sync and the apply in
@@ -87,7 +105,7 @@ type stageHistory struct {
 const (
 	// maxTickWait is the longest wait for a tick that is not a pause. The ticker itself takes up to
 	// one and a half intervals.
-	maxTickWait = 2 * rateInterval
+	maxTickWait = rateInterval * 8 / 5
 	// resumeTime is how long the operations that a pause has interrupted take to be recorded.
 	resumeTime = 2 * rateInterval
 )
@@ -104,8 +122,13 @@ func (h *stageHistory) setIdle(idle bool) {
 }
 
 func (h *stageHistory) detectPauseLocked() {
-	if !h.idleSince.IsZero() && time.Since(h.idleSince) > maxTickWait {
-		h.resumed = time.Now()
+	waited := time.Since(h.idleSince)
+	if h.idleSince.IsZero() || waited <= maxTickWait {
+		return
+	}
+	h.resumed = time.Now()
+	if took := millis(waited - rateInterval); took > h.unsampled.Took {
+		h.unsampled = pause{End: h.resumed.Unix(), Took: took}
 	}
 }
 
@@ -145,6 +168,10 @@ func (s *Meter) sampleStages() {
 	}
 	current.Sync.add(h.takeLocked(&s.syncTimes))
 	current.Apply.add(h.takeLocked(s.Applies))
+	if h.unsampled.Took > current.Pause.Took {
+		current.Pause = h.unsampled
+	}
+	h.unsampled = pause{}
 	for i := range current.Links {
 		l := &current.Links[i]
 		if !s.Local.Connected(l.Peer) {
@@ -178,7 +205,9 @@ func (s *Meter) stagesBetween(from, to time.Time) []stageSample {
 	defer s.stages.mu.Unlock()
 	all := []stageSample{}
 	for _, sample := range s.stages.samples {
-		if sample.Start >= from.Add(-traffic.Interval).Unix() && sample.Start <= to.Unix() {
+		// A pause is recorded at its end, which can be long after the range.
+		isNeeded := sample.Start <= to.Unix() || sample.Pause.overlaps(to.Unix())
+		if isNeeded && sample.Start >= from.Add(-traffic.Interval).Unix() {
 			sample.Links = slices.Clone(sample.Links)
 			all = append(all, sample)
 		}

@@ -24,12 +24,18 @@ func TestPauseIsNotASlowSync(t *testing.T) {
 		if !recorded() {
 			t.Error("a slow sync was dropped")
 		}
+		if h.unsampled.Took != 0 {
+			t.Errorf("a slow disk counts as the pause %+v", h.unsampled)
+		}
 		h.setIdle(true)
 		time.Sleep(8 * time.Second)
 		if recorded() {
 			t.Error("a pause was recorded before the late tick")
 		}
 		h.setIdle(false)
+		if h.unsampled.Took != 7000 {
+			t.Errorf("got the pause %+v", h.unsampled)
+		}
 		tick(rateInterval)
 		if recorded() {
 			t.Error("a pause was recorded after the late tick")

@@ -108,6 +108,9 @@ func (r *memberTop) times(id group.MemberID, name string) *memberTimes {
 	m := &memberTimes{id: id, name: name, timings: r.Timings, stages: map[int64]*stageSample{}}
 	for i := range r.Stages {
 		m.stages[r.Stages[i].Start] = &r.Stages[i]
+		if p := r.Stages[i].Pause; p.Took > 0 {
+			m.pauses = append(m.pauses, p)
+		}
 	}
 	return m
 }

@@ -35,6 +35,8 @@ type Timing struct {
 	Total     float32 `json:"total"`
 	Throttled float32 `json:"throttled,omitempty"`
 	Reading   float32 `json:"reading,omitempty"`
+	// Longest is the longest wait of one request, without Throttled and Reading.
+	Longest float32 `json:"longest,omitempty"`
 }
 
 // Timings holds the latencies of the requests that one member has served in one interval. Its JSON
@@ -104,6 +106,7 @@ func (s *stopwatch) add(r *Request, client clientKey, weight float64) {
 	t.Total += millis(e.Total)
 	t.Throttled += millis(e.Throttled)
 	t.Reading += millis(e.Reading)
+	t.Longest = max(t.Longest, millis(e.Total-e.Throttled-e.Reading)/w)
 	if e.Quorum {
 		t.Quorum += w
 	}

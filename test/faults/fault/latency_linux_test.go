@@ -91,6 +91,17 @@ func TestLatencyCauses(t *testing.T) {
 			c.expectCauses(want, from)
 		})
 	}
+	t.Run("pause of the leader", func(t *testing.T) {
+		c := startCongestion(t)
+		c.startWorkload()
+		from := c.awaitInterval(-traffic.Interval).Add(traffic.Interval)
+		paused := c.Members[c.leader]
+		harness.Must(t, paused.Pause())
+		wait.For(c.Ctx, 4*time.Second) // the duration of the fault
+		harness.Must(t, paused.Resume())
+		c.awaitInterval(-traffic.Interval)
+		c.expectCauses([]string{"leader_election ", "paused_member " + paused.Name}, from)
+	})
 	t.Run("distant members", func(t *testing.T) {
 		c := newCongestion(t)
 		const distance = 15 * time.Millisecond

@@ -9,6 +9,7 @@ import { clock, withUnit } from './format.js';
  * @typedef {object} Explanation
  * @property {Cause[]} causes
  * @property {Cause[]} notes
+ * @property {string} [advice]
  * @property {{member: string, error: string, before?: string}[]} missing
  * @property {(Splits & {time: string})[]} timeline
  * @typedef {Splits & Explanation} Latency see ../README.md
@@ -54,7 +55,7 @@ export function renderLatency(top, frame) {
  * @param {Frame} frame
  */
 function renderExplanation(latency, frame) {
-  const { causes, notes, missing, timeline } = latency;
+  const { causes, notes, advice, missing, timeline } = latency;
   const at = (/** @type {string} */ time) => Date.parse(time) + frame.offset;
   const describe = (/** @type {Cause} */ c) => [
     `${clock(at(c.from))} to ${clock(at(c.to))}: `,
@@ -79,6 +80,7 @@ function renderExplanation(latency, frame) {
       ),
     ),
     causes.length === 0 && note(timeline.length > 0 ? none : 'No requests in this time range.'),
+    advice && note(advice),
     notes.map((c) => note([describe(c), ' It had little or no effect on requests.'])),
     h(
       'div',
