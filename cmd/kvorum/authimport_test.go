@@ -40,6 +40,7 @@ quotas:
 - quota old/
 `
 	const allKeys = `roles: {all: {permissions: [{type: read, prefix: ""}]}}`
+	cutAfter := func(last string) string { return file[:strings.Index(file, last)+len(last)] }
 	for _, c := range []struct{ user, line, stdin, want string }{
 		{"--user=alice:alicepw", "auth export", "", "permission denied"},
 		{ops, "auth import - --prune --yes", file, `would lock out "ops"`},
@@ -52,7 +53,13 @@ quotas:
 		{root, "auth import - --prune --dry-run", file, changes + "Dry run: 9 changes."},
 		{root, "auth import - --prune --yes", file, changes + "Applied 9 changes."},
 		{root, "auth import - --prune", file, "No changes."},
+		{root, "auth import -", cutAfter("permissions:"), "pass --yes"},
+		{root, "auth import -", cutAfter("prefix: a/"), "pass --yes"},
+		{root, "auth import -", cutAfter("bob:"), "pass --yes"},
+		{root, "auth import -", cutAfter("max_bytes: 6"), "pass --yes"},
 		{root, "auth export", "", file},
+		{root, "auth import -", strings.Replace(file, "64MiB", "65MiB", 1), "Applied 1 change."},
+		{root, "auth import -", "quotas: [{prefix: b/, max_keys: 1}]", "Applied 1 change."},
 		{"--user=bob:", "get a/1", "", "invalid user ID or password"},
 		{root, "user passwd bob", "bobpw", "changed"},
 		{"--user=bob:bobpw", "get a/1", "", "one"},

@@ -71,7 +71,7 @@ denying any request, grant it in one import and revoke it in the next.`,
 	flags.BoolVar(&c.prune, "prune", false,
 		"delete the users, roles and quotas that their section of the file omits, except root")
 	flags.BoolVar(&c.yes, "yes", false,
-		"delete, or cover all keys, without a confirmation prompt; required without a terminal")
+		"take access away, or cover all keys, without a prompt; required without a terminal")
 	return cmd
 }
 
@@ -183,22 +183,35 @@ func (c *authImportCommand) checkOperator(steps []policyStep) error {
 	return checkLockout(steps, certificate.Leaf.Subject.CommonName)
 }
 
-// warningFor lists the steps that require a confirmation: deletions, which lose passwords, and
-// those for all keys, which an unset variable in a template would cause.
+// warningFor lists the steps that require a confirmation. A file that is cut off is still valid
+// YAML, and takes access away. An unset variable in a template does that, or selects all keys.
 func warningFor(steps []policyStep) string {
 	var lines strings.Builder
 	for _, s := range steps {
-		isDeletion := s.action == deleteUser || s.action == deleteRole || s.action == deleteQuota
 		grantsAllKeys := s.action == grantPermission && s.permission.access&^s.oldAccess != 0 &&
 			kvtext.IsAllKeys([]byte(s.permission.key), []byte(s.permission.end))
-		if isDeletion || grantsAllKeys || (s.action == setQuota && s.prefix == "") {
+		if s.takesAway() || grantsAllKeys || (s.action == setQuota && s.prefix == "") {
 			lines.WriteString(s.String() + "\n")
 		}
 	}
 	if lines.Len() == 0 {
 		return ""
 	}
-	return lines.String() + "These changes are deletions, or cover all keys."
+	return lines.String() + "These changes take something away, or cover all keys."
+}
+
+// takesAway reports whether a step deletes something, revokes access, or tightens a quota.
+func (s policyStep) takesAway() bool {
+	switch s.action {
+	case addUser, addRole, grantRole:
+		return false
+	case grantPermission:
+		return s.oldAccess&^s.permission.access != 0
+	case setQuota:
+		return s.oldLimits != limits{} && s.limits.lower(s.oldLimits) != s.oldLimits
+	default:
+		return true
+	}
 }
 
 // apply sends the steps in order, and returns the number of those that have succeeded.

@@ -173,7 +173,7 @@ func (p *policyPlanner) planUsers() {
 func (p *policyPlanner) planQuotas() {
 	for _, prefix := range namesIn(p.file.quotas) {
 		old, wanted := p.cluster.quotas[prefix], p.file.quotas[prefix]
-		lower := limits{lowerLimit(old.keys, wanted.keys), lowerLimit(old.bytes, wanted.bytes)}
+		lower := old.lower(wanted)
 		if lower != old {
 			p.restrict(policyStep{action: setQuota, prefix: prefix, limits: lower, oldLimits: old})
 		}
@@ -187,6 +187,11 @@ func (p *policyPlanner) planQuotas() {
 			p.extend(policyStep{action: deleteQuota, prefix: prefix})
 		}
 	}
+}
+
+// lower returns the lower of each limit.
+func (l limits) lower(o limits) limits {
+	return limits{lowerLimit(l.keys, o.keys), lowerLimit(l.bytes, o.bytes)}
 }
 
 // lowerLimit returns the lower of two limits, where 0 means none.
