@@ -168,6 +168,17 @@ func (it *Iterator) SkipTo(key string, main int64) {
 	}
 }
 
+// SkipKey is like SkipTo with revision 0. key must not be the result of Key.
+func (it *Iterator) SkipKey(key []byte) {
+	for steps := 0; it.valid && bytes.Equal(it.Key(), key); steps++ {
+		if steps == maxSteps {
+			it.Seek(string(key), 0)
+			return
+		}
+		it.Next()
+	}
+}
+
 // Next moves to the previous change of the same key, or else to the next key. It does nothing
 // unless the iterator is valid.
 func (it *Iterator) Next() {

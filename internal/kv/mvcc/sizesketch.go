@@ -76,11 +76,23 @@ func (s *sketch) insert(free uint64, c counter) {
 		// The slower growth of append would leave four times the final size as garbage.
 		s.counters = slices.Grow(s.counters, n)
 	}
-	s.names = append(s.names, c.name...)
-	c.name = s.names[len(s.names)-len(c.name):]
+	if len(s.names)+len(c.name) > cap(s.names) {
+		// All names move, so that none keeps the old array in memory.
+		s.names = make([]byte, 0, min(2*len(s.names), int(s.maxBytes))+len(c.name))
+		for i := range s.counters {
+			s.storeName(&s.counters[i])
+		}
+	}
+	s.storeName(&c)
 	s.positions[free] = len(s.counters)
 	s.counters = append(s.counters, c)
 	s.usedBytes += counterBytes + int64(len(c.name))
+}
+
+// storeName copies the name of a counter to the end of s.names, which must have the capacity.
+func (s *sketch) storeName(c *counter) {
+	s.names = append(s.names, c.name...)
+	c.name = s.names[len(s.names)-len(c.name):]
 }
 
 func (s *sketch) purge() {
@@ -106,7 +118,7 @@ func (s *sketch) purge() {
 			s.insert(free, c)
 		}
 	}
-	clear(all[len(s.counters):]) // frees the arrays that names has outgrown
+	clear(all[len(s.counters):]) // they would keep an outgrown s.names in memory
 }
 
 // exactSize returns the sum of all sizes that were added to a row, if the sketch has it.

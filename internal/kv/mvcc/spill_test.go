@@ -151,6 +151,7 @@ func TestSpillChangesNoResult(t *testing.T) {
 			OnRebuild: func(cause error) { t.Errorf("seed %d: %v", seed, cause) },
 		}
 		want, s := openState(t, openDB(t), Options{}), openState(t, openDB(t), opts)
+		s.db.SetCacheBytes(int64(seed % 2)) // with 1, scans and hashes bypass the block cache
 		for step := range 40 {
 			expectSame := func(got, want []string) {
 				t.Helper()

@@ -71,6 +71,9 @@ func (r Reader) ListTables(b Bounds, readBytes int64) *TableList {
 	l := &TableList{files: r.files}
 	for _, level := range levels {
 		for _, t := range slices.Backward(level) { // L0 starts with its oldest table
+			if t.Virtual { // the store creates none; its file would have deleted keys
+				return nil
+			}
 			l.tables = append(l.tables, listedTable{
 				name: t.BackingSSTNum.String() + ".sst", first: t.Smallest.UserKey,
 				last: t.Largest.UserKey, sizeBytes: int64(t.Size),

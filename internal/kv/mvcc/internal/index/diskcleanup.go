@@ -66,7 +66,7 @@ func DeleteUnused(db pebbledb.DB, unused ...pebbledb.Bounds) error {
 	if err := b.Commit(); err != nil {
 		return err
 	}
-	// The IDs of runs and the offsets of the queue are used again.
+	// The IDs of runs and the offsets of the queue are used again after Open.
 	if err := db.FlushDeletions(); err != nil {
 		return err
 	}

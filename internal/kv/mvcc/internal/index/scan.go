@@ -1,7 +1,6 @@
 package index
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -42,10 +41,7 @@ func set[Key string | []byte](r *Scanned, key Key, main, droppedAt int64, sized 
 // order, until it fails. iv must not be a single key.
 func (v *View) ScanLatest(iv Interval, visit func(*Scanned) error) error {
 	c := v.Cursor(v.Meta.Revision, AllKeys)
-	tables := v.Disk.listTables(v.From)
-	for i := range c.runs {
-		defer c.runs[i].Bypass(tables).Close()
-	}
+	defer c.bypass(v.Disk.listTables(v.From, v.Disk.sizeBytes()))()
 	c.seekTrees(iv.Start)
 	c.seekRuns(iv.Start)
 	var latest Scanned
@@ -74,22 +70,9 @@ func (c *Cursor) pop(r *Scanned) bool {
 		return false
 	}
 	for i := range c.runs {
-		for it := &c.runs[i]; it.Valid() && bytes.Equal(it.Key(), r.Key); {
-			it.Next()
-		}
+		c.runs[i].SkipKey(r.Key)
 	}
 	return true
-}
-
-// listTables returns the tables of the disk index, or nil if the block cache easily holds it.
-func (d Disk) listTables(from pebbledb.Reader) *pebbledb.TableList {
-	var sizeBytes int64
-	for _, r := range d.Runs {
-		// An obsolete revision is both in a run and in the queue.
-		sizeBytes += r.SizeBytes + (r.Changes-max(r.Weight, 0))*DiskItemBytes
-	}
-	lower, upper := record.DiskIndexRecords()
-	return from.ListTables(pebbledb.Bounds{Lower: lower, Upper: upper}, sizeBytes)
 }
 
 // ScanAfter is like EachAfter, but visits a Scanned.
@@ -107,7 +90,7 @@ func (d Disk) ScanQueue(from pebbledb.Reader, offset int64, visit func(*Scanned)
 		return nil
 	}
 	scan := queueScan{offset: offset, visit: visit}
-	tables := d.listTables(from).Scan(queueBounds())
+	tables := d.listTables(from, d.sizeBytes()).Scan(queueBounds())
 	defer tables.Close()
 	var target []byte
 	for scan.offset < d.Total {

@@ -23,6 +23,9 @@ type View struct {
 	From pebbledb.Reader
 	// Cache is shared by all copies of the view.
 	Cache *Cache
+
+	// tables, if set, has the pages that AscendAt reads; see ForPass.
+	tables *pebbledb.TableList
 }
 
 // NewView returns an empty index of a database, with a value cache of the given size.
@@ -134,6 +137,9 @@ func (v *View) AscendAt(iv Interval, at int64, values Values, visit func(*Entry)
 	}
 	c := v.Cursor(at, ExistingKeys)
 	c.values = values
+	if v.tables != nil {
+		defer c.bypass(v.tables)()
+	}
 	c.ascendOverGaps(iv, visit)
 	return c.Failure()
 }

@@ -151,7 +151,7 @@ func (s *Source) listRetained(
 	end = from + tiles*tileRevisions
 	set = make(revisionSet)
 	visited := 0
-	err = s.AscendAt(index.Interval{Unbounded: true}, at, index.WithoutValues,
+	err = s.ForPass(s.KeyCount()).AscendAt(index.Interval{Unbounded: true}, at, index.WithoutValues,
 		func(e *index.Entry) bool {
 			rev, exists := e.At(at)
 			if exists && from <= rev.Main && rev.Main < end {

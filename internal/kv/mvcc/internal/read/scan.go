@@ -133,7 +133,8 @@ func (s *Scan) list(ctx context.Context, from string, maxKeys int64) (next strin
 	iv := s.iv
 	iv.Start = from
 	leftBytes := s.partKeys() * listedKeyBytes
-	err = s.pinned.AscendAt(iv, s.part.at, s.part.values(), func(e *index.Entry) bool {
+	pass := s.pinned.ForPass(s.keys)
+	err = pass.AscendAt(iv, s.part.at, s.part.values(), func(e *index.Entry) bool {
 		if rev, exists := e.At(s.part.at); exists {
 			matches = append(matches, index.Match{Entry: e, Rev: rev})
 			leftBytes -= int64(len(e.Key))
