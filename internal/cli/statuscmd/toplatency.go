@@ -28,6 +28,9 @@ func printLatency(out io.Writer, top monitor.Top) {
 		}
 		fmt.Fprintf(out, "The latency of member %s is missing: %s\n", what, m.Error)
 	}
+	if l.Advice != "" {
+		defer fmt.Fprintln(out, l.Advice)
+	}
 	if len(l.Timeline) == 0 {
 		return
 	}
@@ -46,9 +49,6 @@ func printLatency(out io.Writer, top monitor.Top) {
 		fmt.Fprintln(out, "No cause of slow requests was found on the members that reported.")
 	default:
 		fmt.Fprintln(out, "No member or client was found to slow requests down.")
-	}
-	if l.Advice != "" {
-		fmt.Fprintln(out, l.Advice)
 	}
 	for _, c := range l.Notes {
 		fmt.Fprintf(out, "Little or no effect on requests, %s: %s\n", period(c), c.Message)

@@ -59,7 +59,8 @@ type Cause struct {
 	Culprit
 	From time.Time `json:"from"`
 	To   time.Time `json:"to"`
-	// Delay is the time that all requests together have spent on the cause.
+	// Delay is the time that all requests together have spent on the cause. For an election or a
+	// pause, only the longest waits count.
 	Delay float64 `json:"delay_seconds"`
 	// Summary is a few words. Message adds the measurements of the worst interval.
 	Summary string `json:"summary"`
@@ -167,7 +168,7 @@ func (in interval) notes() (found findings) {
 		if s != nil && s.Sync.Total >= noteFactor*minDelay {
 			in.addSlowDisk(&found, m.id, noteFactor*slowMeanSync, 0)
 		}
-		if took := in.pauseOf(m); took > 0 {
+		if took := m.pauseDuring(in.span()); took > 0 {
 			found.add(Culprit{Kind: PausedMember, Member: m.name}, evidence{took: took})
 		}
 		for _, peer := range in.members[:i] {

@@ -3,15 +3,31 @@ package monitor
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/kvorum/kvorum/internal/member/traffic"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
-// queueingAdvice names what a member cannot tell apart.
-const queueingAdvice = `Requests queue, which load, a lack of CPU time or packet loss can cause: ` +
-	`check the busiest clients and the machines, and run "kvorum check network".`
+// advise sets l.Advice, given the members that have not reported. A tenant cannot act on the
+// machines.
+func (l *Latency) advise(silent, members int, isTenant bool) {
+	queues := func(s *Split) bool { return s.matters(s.Queueing) }
+	kinds := l.kinds()
+	switch {
+	case silent > 0:
+		l.Advice = fmt.Sprintf(`%d of %d members did not respond, and requests that still wait `+
+			`for them are not counted: run "kvorum status".`, silent, members)
+	case len(l.Causes) > 0 || !slices.ContainsFunc(kinds[:], queues):
+	case isTenant:
+		l.Advice = "Requests queue: check the busiest clients, or notify the operator of the " +
+			"root cluster."
+	default:
+		l.Advice = `Requests queue, which load, a lack of CPU time or packet loss can cause: ` +
+			`check the busiest clients and the machines, and run "kvorum check network".`
+	}
+}
 
 // describe sets the texts of a cause. A tenant cannot act on the machines.
 func (c *Cause) describe(isTenant bool) {

@@ -27,7 +27,9 @@ type memberTimes struct {
 	// stages is keyed by stageSample.Start. It is empty if the member has not reported.
 	stages  map[int64]*stageSample
 	timings []traffic.Timings
-	pauses  []pause // those of stages
+	// pauses and elections are those of stages.
+	pauses    []pause
+	elections []traffic.Span
 }
 
 // interval is the cluster during one traffic.Interval.

@@ -16,7 +16,7 @@ type Latency struct {
 	// abnormal. Notes lists disks, links and pauses that have not made requests slow.
 	Causes []Cause `json:"causes"`
 	Notes  []Cause `json:"notes"`
-	// Advice, if set, is the next step for requests that queue without a known cause.
+	// Advice, if set, is the next step if members are silent, or requests queue without a cause.
 	Advice string `json:"advice,omitempty"`
 	// Missing lists the members whose requests, disks and links are unknown for some of the time.
 	Missing []MissingMember `json:"missing"`
@@ -117,18 +117,17 @@ func explainLatency(members []*memberTimes) *Latency {
 	l.round()
 	for _, m := range members {
 		started := m.firstSample()
-		if len(l.Timeline) > 0 && started.After(l.Timeline[0].Time) {
+		if len(l.Timeline) == 0 || !started.After(l.Timeline[0].Time) {
+			continue
+		}
+		// A paused member takes no samples either.
+		if m.pauseDuring(interval{start: l.Timeline[0].Time.Unix()}.span()) == 0 {
 			l.Missing = append(l.Missing, MissingMember{
 				Member: m.name, Before: started, Error: "the member started at about that time",
 			})
 		}
 	}
 	l.Causes = causes.sorted()
-	for _, s := range l.kinds() {
-		if len(l.Causes) == 0 && s.matters(s.Queueing) {
-			l.Advice = queueingAdvice
-		}
-	}
 	// The interval in which a fault begins or ends often has too few slow requests for a cause.
 	l.Notes = slices.DeleteFunc(notes.sorted(), func(note Cause) bool {
 		return slices.ContainsFunc(l.Causes, func(c Cause) bool { return c.Kind == note.Kind })

@@ -34,9 +34,11 @@ type scene struct {
 	count    float32 // of each member's writes; 200 if it is 0
 	lister   traffic.Usage
 	election bool
-	// longest is the wait of the slowest write, and paused how long each member did not run.
-	longest float32
-	paused  [4]float32
+	// longest is the wait of the slowest write, and paused how long each member did not run. Both
+	// end in the middle of the interval, as an election does, unless earlier moves them.
+	longest int64
+	paused  [4]int64
+	earlier [4]int64 // that of index 0 is for the write
 	// silent reports nothing. down is also disconnected.
 	silent, down group.MemberID
 }
@@ -62,13 +64,20 @@ func (s scene) record(r *memberTop, id group.MemberID, start int64, noise func()
 	if count == 0 {
 		count = 200
 	}
+	span := func(millis, earlier int64) traffic.Span {
+		end := 1000*start + 5000 - earlier
+		return traffic.Span{From: end - millis, To: end}
+	}
 	sample := stageSample{
-		Start: start, Leader: max(s.leader, 1), Election: s.election,
+		Start: start, Leader: max(s.leader, 1),
 		Sync:  stageTime{count, count * (1 + s.sync[id]) * noise()},
 		Apply: stageTime{count, count * (0.1 + s.apply[id]) * noise()},
 	}
 	if s.paused[id] > 0 {
-		sample.Pause = pause{End: start + 5, Took: s.paused[id]}
+		sample.Pause = pause{span(s.paused[id], s.earlier[id])}
+	}
+	if s.election {
+		sample.Election = span(3000, s.earlier[id])
 	}
 	for peer := group.MemberID(1); peer <= 3; peer++ {
 		best := 0.2 + s.distance
@@ -91,9 +100,10 @@ func (s scene) record(r *memberTop, id group.MemberID, start int64, noise func()
 	t := traffic.Timings{Start: time.Unix(start, 0), Seconds: 10, Cost: count + s.lister.Cost}
 	t.Kinds[traffic.Write] = traffic.Timing{
 		Count: count, Quorum: count, Total: count * s.writes[id] * noise(),
-		Throttled: count * s.throttled, Longest: s.longest,
+		Throttled: count * s.throttled,
 	}
 	t.Lister = s.lister
+	t.Stall = span(s.longest, s.earlier[0])
 	if s.throttled > 0 {
 		t.Throttled = traffic.Usage{Client: batchJob, Count: count, Millis: count * s.throttled}
 		t.Throttled.RateLimited = s.limited
@@ -115,6 +125,7 @@ func summaries(causes []Cause) string {
 // TestLatencyCauses varies every measurement of each scene by up to a tenth.
 func TestLatencyCauses(t *testing.T) {
 	type at = [4]float32
+	type ms = [4]int64
 	lists := func(cost, millis float32) traffic.Usage {
 		return traffic.Usage{Client: batchJob, Count: 100, Cost: cost, Millis: millis}
 	}
@@ -165,21 +176,36 @@ func TestLatencyCauses(t *testing.T) {
 			"queueing", "throttling of user batch at 10.0.0.9 (grpc)", ""},
 		"rate limit": {scene{throttled: 90, limited: true, share: 0.4, writes: at{1: 110}},
 			"queueing", "throttling of user batch at 10.0.0.9 (grpc)", ""},
-		"election": {scene{election: true, writes: at{2: 300}}, "queueing", "leader election", ""},
+		"election": {scene{election: true, longest: 1200, writes: at{2: 300}},
+			"queueing", "leader election", ""},
+		"handover, busy": {
+			scene{election: true, longest: 300, earlier: ms{-4000}, writes: at{2: 60}},
+			"queueing", "", ""},
+		"pauses in turn, busy": {
+			scene{paused: ms{2: 700, 3: 700}, earlier: ms{3: 4000}, longest: 300,
+				writes: at{1: 60}},
+			"queueing", "", "pause of m2; pause of m3"},
 		"handover": {scene{election: true, writes: at{2: 1.6}}, "disk", "", ""},
 		"election for one write of many": {
 			scene{election: true, count: 5000, longest: 1200, writes: at{2: 1.6}},
 			"disk", "leader election", ""},
 		"both followers' pauses": {
-			scene{paused: at{2: 900, 3: 900}, longest: 900, writes: at{1: 30}},
+			scene{paused: ms{2: 900, 3: 900}, longest: 900, writes: at{1: 30}},
 			"queueing", "pause of m2; pause of m3", ""},
-		"only follower's pause": {scene{down: 2, paused: at{3: 900}, writes: at{1: 30}},
+		"both followers' pauses, and a write still waits": {
+			scene{paused: ms{2: 900, 3: 900}, writes: at{1: 1.4}},
+			"disk", "pause of m2; pause of m3", ""},
+		"follower misses its leader after a pause": {
+			scene{paused: ms{3: 3000}, election: true, longest: 3000, writes: at{3: 30}},
 			"queueing", "pause of m3", ""},
-		"leader's pause": {scene{paused: at{1: 900}, longest: 900, writes: at{2: 30}},
+		"only follower's pause": {
+			scene{down: 2, paused: ms{3: 900}, longest: 900, writes: at{1: 30}},
+			"queueing", "pause of m3", ""},
+		"leader's pause": {scene{paused: ms{1: 900}, longest: 900, writes: at{2: 30}},
 			"queueing", "pause of m1", ""},
-		"serving follower's pause": {scene{paused: at{3: 900}, writes: at{3: 1.6}},
+		"serving follower's pause": {scene{paused: ms{3: 900}, writes: at{3: 1.6}},
 			"disk", "pause of m3", ""},
-		"idle follower's pause, busy": {scene{paused: at{3: 900}, writes: at{1: 60}},
+		"idle follower's pause, busy": {scene{paused: ms{3: 900}, writes: at{1: 60}},
 			"queueing", "", "pause of m3"},
 		"old follower may be the slow one": {scene{silent: 2, down: 3, writes: at{1: 60}},
 			"unknown", "", ""},
@@ -191,6 +217,7 @@ func TestLatencyCauses(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			noise := func() float32 { return 0.9 + 0.2*random.Float32() }
 			l := explainLatency(membersOf(noise, c.scene))
+			l.advise(0, 3, false)
 			w := l.Writes
 			parts := map[string]float64{
 				"queueing": w.Queueing, "disk": w.Disk, "network": w.Network, "apply": w.Apply,
@@ -223,11 +250,26 @@ func TestLatencyAcrossALeaderChange(t *testing.T) {
 }
 
 func TestElectionIsSampledAfterTheWriteHasEnded(t *testing.T) {
-	delayed := scene{longest: 1200, writes: [4]float32{2: 8}}
-	sampled := scene{election: true, leader: 3, writes: [4]float32{2: 1.6}}
+	delayed := scene{longest: 1200, earlier: [4]int64{-4900}, writes: [4]float32{2: 8}}
+	sampled := scene{election: true, earlier: [4]int64{2: 5000}, writes: [4]float32{2: 1.6}}
 	l := explainLatency(membersOf(func() float32 { return 1 }, delayed, sampled))
 	if summaries(l.Causes) != "leader election" || l.Causes[0].To.Unix() != 10 {
 		t.Errorf("got %+v", l)
+	}
+}
+
+func TestLongPauseIsOneCause(t *testing.T) {
+	before := scene{writes: [4]float32{1: 1.4, 3: 1.6}}
+	during := scene{silent: 3, writes: [4]float32{1: 1.4}}
+	after := scene{paused: [4]int64{3: 40_000}, writes: [4]float32{1: 1.4}}
+	exact := func() float32 { return 1 }
+	l := explainLatency(membersOf(exact, before, during, during, during, after))
+	if summaries(l.Causes) != "pause of m3" || l.Causes[0].Delay != 40 {
+		t.Errorf("got %+v", l)
+	}
+	l = explainLatency(membersOf(exact, during, after))
+	if len(l.Missing) > 0 {
+		t.Errorf("the pause counts as a restart: %+v", l.Missing)
 	}
 }
 

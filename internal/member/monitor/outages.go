@@ -2,105 +2,107 @@ package monitor
 
 import (
 	"slices"
+	"time"
 
 	"github.com/kvorum/kvorum/internal/member/traffic"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 // This file finds the causes that stop requests for a while. A client that waits sends few further
-// requests, so such an outage hardly shows in a mean.
+// requests, so such an outage hardly shows in a mean. It is found by the longest wait instead.
 
-// minOutage is the wait of one request, in milliseconds, from which an outage is reported.
-const minOutage = 250
+// detectionTime is how long requests can wait for a silent leader before an election begins.
+const detectionTime = 2 * time.Second
 
 // addOutages adds the elections and the pauses that requests have waited for.
 func (in interval) addOutages(found *findings, served []servedBy) {
-	var allDelay float64
 	for _, by := range served {
-		delay := by.unexplainedDelay()
-		allDelay += delay
-		hasElection := in.anyNearby(by.memberTimes, func(s *stageSample) bool { return s.Election })
-		if delay > 0 && hasElection {
-			found.add(Culprit{Kind: LeaderElection}, evidence{delay: delay})
+		// A member that resumes from a pause can miss its leader, although the others have one.
+		if slices.ContainsFunc(by.elections, by.Stall.Overlaps) && by.pauseDuring(by.Stall) == 0 {
+			found.add(Culprit{Kind: LeaderElection}, evidence{delay: by.Stall.Millis()})
 		}
 	}
 	for _, m := range in.members {
-		took := in.pauseOf(m)
-		if took == 0 {
-			continue
-		}
-		// The requests for a paused member wait in its socket, where nothing times them.
-		if in.hasClients(m) || (allDelay > 0 && in.wasNeeded(m.id, served)) {
-			found.add(Culprit{Kind: PausedMember, Member: m.name},
-				evidence{took: took, delay: max(allDelay, took)})
+		for _, p := range m.pauses {
+			var delay float64
+			// The requests for a paused member wait in its socket, where nothing times them.
+			if m.hasClients(p.Span) {
+				delay = p.common(in.span())
+			}
+			for _, by := range served {
+				switch {
+				case !in.wasNeeded(by, m.id, p.Span):
+				case by.Stall.Overlaps(p.Span):
+					delay = max(delay, by.Stall.Millis())
+				default: // the requests that have waited may not have ended yet
+					delay = max(delay, p.common(in.span()))
+				}
+			}
+			if delay > 0 {
+				found.add(Culprit{Kind: PausedMember, Member: m.name},
+					evidence{took: p.Millis(), delay: delay})
+			}
 		}
 	}
 }
 
-// unexplainedDelay returns the time that the requests have lost in none of the measured stages, or
-// 0 if that does not matter.
-func (by servedBy) unexplainedDelay() (delay float64) {
-	for kind, s := range by.splits {
-		if s.Requests == 0 {
-			continue
-		}
-		t := by.Kinds[kind]
-		mean := s.Queueing + s.Unknown - float64(t.Throttled)/s.Requests
-		longest := float64(t.Longest) - s.Disk - s.Network - s.Apply
-		if s.matters(mean) || longest >= minOutage {
-			delay += max(mean*s.Requests, longest)
-		}
-	}
-	return delay
+func (in interval) span() traffic.Span {
+	start := time.Unix(in.start, 0)
+	return traffic.SpanOf(start, start.Add(traffic.Interval))
 }
 
-// anyNearby reports whether a member has a matching sample in the interval or next to it. A request
-// counts where it ends, and a sample is taken up to a rateInterval after an event.
-func (in interval) anyNearby(m *memberTimes, matches func(*stageSample) bool) bool {
-	for _, offset := range []int64{-intervalSeconds, 0, intervalSeconds} {
-		if s := m.stages[in.start+offset]; s != nil && matches(s) {
-			return true
-		}
-	}
-	return false
+// pause is a time for which a process did not run. It can have begun up to a rateInterval earlier.
+type pause struct{ traffic.Span }
+
+// common returns the milliseconds of a span that are in the pause.
+func (p pause) common(s traffic.Span) float64 {
+	return float64(max(min(p.To, s.To)-max(p.From, s.From), 0))
 }
 
-// pauseOf returns the duration of a member's longest pause that overlaps the interval, or 0.
-func (in interval) pauseOf(m *memberTimes) (took float64) {
+// pauseDuring returns the duration of a member's longest pause that overlaps a span, or 0.
+func (m *memberTimes) pauseDuring(s traffic.Span) (took float64) {
 	for _, p := range m.pauses {
-		if p.overlaps(in.start) {
-			took = max(took, float64(p.Took))
+		if p.Overlaps(s) {
+			took = max(took, p.Millis())
 		}
 	}
 	return took
 }
 
-// hasClients reports whether a member has served requests in the interval or the previous one.
-func (in interval) hasClients(m *memberTimes) bool {
+// hasClients reports whether a member has served requests in an interval that overlaps a span.
+func (m *memberTimes) hasClients(s traffic.Span) bool {
 	return slices.ContainsFunc(m.timings, func(t traffic.Timings) bool {
-		age := in.start - t.Start.Unix()
-		return (age == 0 || age == intervalSeconds) && t.Kinds != [traffic.Kinds]traffic.Timing{}
+		return t.Kinds != [traffic.Kinds]traffic.Timing{} &&
+			interval{start: t.Start.Unix()}.span().Overlaps(s)
 	})
 }
 
-// wasNeeded reports whether a paused member was the leader, or a voter without which the running
-// ones were no quorum.
-func (in interval) wasNeeded(id group.MemberID, served []servedBy) bool {
-	return slices.ContainsFunc(served, func(by servedBy) bool {
-		return in.anyNearby(by.memberTimes, func(view *stageSample) bool {
-			if view.Start > in.start {
-				return false
+// wasNeeded reports whether the requests at one member have needed another during its pause: as the
+// leader, or because the running voters were no quorum.
+func (in interval) wasNeeded(at servedBy, paused group.MemberID, during traffic.Span) bool {
+	began := time.UnixMilli(during.From).Truncate(traffic.Interval).Unix()
+	views := []int64{began}
+	if at.Stall.Overlaps(during) {
+		// A sample has the last leader of its interval, who may already be the successor.
+		views = append(views, began-intervalSeconds, in.start)
+	}
+	for _, start := range views {
+		view := at.stages[start]
+		if view == nil {
+			continue
+		}
+		voters := view.voters(at.id)
+		running := 0
+		isVoter := false
+		for _, v := range voters {
+			isVoter = isVoter || v.Peer == paused
+			if v.Connected && in.member(v.Peer).pauseDuring(during) == 0 {
+				running++
 			}
-			voters := view.voters(by.id)
-			running := 0
-			isVoter := false
-			for _, v := range voters {
-				isVoter = isVoter || v.Peer == id
-				if v.Connected && in.pauseOf(in.member(v.Peer)) == 0 {
-					running++
-				}
-			}
-			return view.Leader == id || (isVoter && running <= len(voters)/2)
-		})
-	})
+		}
+		if view.Leader == paused || (isVoter && running <= len(voters)/2) {
+			return true
+		}
+	}
+	return false
 }

@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -19,28 +20,14 @@ type stageSample struct {
 	Start int64 `json:"start"`
 	// Leader is the last leader that the member knew in the interval, or 0.
 	Leader group.MemberID `json:"leader"`
-	// Election is set if the member lost its leader, or learned of a new term.
-	Election bool         `json:"election,omitempty"`
+	// Election covers the times at which the member had lost its leader, or learned of a new term.
+	Election traffic.Span `json:"elections,omitzero"`
 	Learner  bool         `json:"learner,omitempty"`
 	Sync     stageTime    `json:"sync,omitzero"`
 	Apply    stageTime    `json:"apply,omitzero"`
 	Links    []linkTiming `json:"links"`
 	// Pause is the longest pause that was noticed in the interval.
 	Pause pause `json:"pause,omitzero"`
-}
-
-// pause is a time for which the process did not run.
-type pause struct {
-	// End is Unix time. Took is the least that the pause has lasted; it can be a rateInterval more.
-	End  int64   `json:"end"`
-	Took float32 `json:"took"`
-}
-
-// overlaps reports whether a pause can have delayed a request that has ended in an interval.
-func (p pause) overlaps(start int64) bool {
-	const margin = int64(rateInterval/time.Second) + 1 // both times are rounded down
-	began := p.End - int64(p.Took/1000) - margin
-	return p.Took > 0 && began < start+intervalSeconds && p.End+1 >= start
 }
 
 // stageTime sums the operations of one stage.
@@ -95,7 +82,7 @@ type stageHistory struct {
 	idleSince time.Time
 	// resumed is when the process last resumed from a pause.
 	resumed time.Time
-	// unsampled is the longest pause since the previous sample.
+	// unsampled is a pause that no sample has yet.
 	unsampled pause
 }
 
@@ -103,9 +90,8 @@ type stageHistory struct {
 // progress seem to last for the whole pause. A late tick reveals the pause: unlike the rest of the
 // sampling, the wait for the tick never depends on the disk.
 const (
-	// maxTickWait is the longest wait for a tick that is not a pause. The ticker itself takes up to
-	// one and a half intervals.
-	maxTickWait = rateInterval * 8 / 5
+	// maxTickDelay is the longest delay of a tick that is not a pause.
+	maxTickDelay = 500 * time.Millisecond
 	// resumeTime is how long the operations that a pause has interrupted take to be recorded.
 	resumeTime = 2 * rateInterval
 )
@@ -122,14 +108,17 @@ func (h *stageHistory) setIdle(idle bool) {
 }
 
 func (h *stageHistory) detectPauseLocked() {
-	waited := time.Since(h.idleSince)
-	if h.idleSince.IsZero() || waited <= maxTickWait {
+	if h.idleSince.IsZero() {
+		return
+	}
+	// This is the latest time for which wait.Ticker can have set the tick.
+	due := h.idleSince.Add(rateInterval / 2).Truncate(rateInterval).Add(rateInterval)
+	late := time.Since(h.idleSince) - due.Sub(h.idleSince) // a step of the clock is no pause
+	if late <= maxTickDelay {
 		return
 	}
 	h.resumed = time.Now()
-	if took := millis(waited - rateInterval); took > h.unsampled.Took {
-		h.unsampled = pause{End: h.resumed.Unix(), Took: took}
-	}
+	h.unsampled = pause{traffic.SpanOf(h.resumed.Add(-late), h.resumed)}
 }
 
 // takeLocked returns and resets the sums of w. It returns nothing if they may include a pause.
@@ -148,7 +137,8 @@ func (s *Meter) sampleStages() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	// Read the clock under the lock: an older reading would look like a clock that was set back.
-	start := time.Now().Truncate(traffic.Interval).Unix()
+	now := time.Now()
+	start := now.Truncate(traffic.Interval).Unix()
 	st := s.Local.Leadership()
 	election := h.term != 0 && (st.Leader == 0 || st.Term != h.term)
 	if st.Leader != 0 {
@@ -162,13 +152,17 @@ func (s *Meter) sampleStages() {
 		h.samples = append(h.samples, s.newStageSample(start))
 	}
 	current := &h.samples[len(h.samples)-1]
-	current.Election = current.Election || election
+	if election {
+		began := now.Add(-rateInterval - detectionTime).UnixMilli()
+		current.Election.From = cmp.Or(current.Election.From, began)
+		current.Election.To = now.UnixMilli()
+	}
 	if st.Leader != 0 {
 		current.Leader = st.Leader
 	}
 	current.Sync.add(h.takeLocked(&s.syncTimes))
 	current.Apply.add(h.takeLocked(s.Applies))
-	if h.unsampled.Took > current.Pause.Took {
+	if h.unsampled.Millis() > current.Pause.Millis() {
 		current.Pause = h.unsampled
 	}
 	h.unsampled = pause{}
@@ -206,7 +200,7 @@ func (s *Meter) stagesBetween(from, to time.Time) []stageSample {
 	all := []stageSample{}
 	for _, sample := range s.stages.samples {
 		// A pause is recorded at its end, which can be long after the range.
-		isNeeded := sample.Start <= to.Unix() || sample.Pause.overlaps(to.Unix())
+		isNeeded := sample.Start <= to.Unix() || sample.Pause.Overlaps(traffic.SpanOf(from, to))
 		if isNeeded && sample.Start >= from.Add(-traffic.Interval).Unix() {
 			sample.Links = slices.Clone(sample.Links)
 			all = append(all, sample)

@@ -24,8 +24,11 @@ func TestPauseIsNotASlowSync(t *testing.T) {
 		if !recorded() {
 			t.Error("a slow sync was dropped")
 		}
-		if h.unsampled.Took != 0 {
-			t.Errorf("a slow disk counts as the pause %+v", h.unsampled)
+		time.Sleep(rateInterval * 6 / 10)
+		tick(rateInterval * 18 / 10) // the ticker has skipped a tick, and the next is a little late
+		time.Sleep(rateInterval * 6 / 10)
+		if h.unsampled != (pause{}) {
+			t.Errorf("got the pause %+v of a running process", h.unsampled)
 		}
 		h.setIdle(true)
 		time.Sleep(8 * time.Second)
@@ -33,7 +36,7 @@ func TestPauseIsNotASlowSync(t *testing.T) {
 			t.Error("a pause was recorded before the late tick")
 		}
 		h.setIdle(false)
-		if h.unsampled.Took != 7000 {
+		if h.unsampled.Millis() != 7000 {
 			t.Errorf("got the pause %+v", h.unsampled)
 		}
 		tick(rateInterval)

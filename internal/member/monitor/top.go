@@ -91,6 +91,7 @@ func (s *Service) Top(ctx context.Context, from, to time.Time, limit int) (Top, 
 		top.restrict(table, caller)
 	}
 	top.Trim(limit)
+	top.Latency.advise(len(top.Missing), len(times), s.Local.Policy.HidesMachine)
 	for _, list := range []*[]Cause{&top.Latency.Causes, &top.Latency.Notes} {
 		*list = (*list)[:min(len(*list), limit)]
 		for i := range *list {
@@ -108,8 +109,11 @@ func (r *memberTop) times(id group.MemberID, name string) *memberTimes {
 	m := &memberTimes{id: id, name: name, timings: r.Timings, stages: map[int64]*stageSample{}}
 	for i := range r.Stages {
 		m.stages[r.Stages[i].Start] = &r.Stages[i]
-		if p := r.Stages[i].Pause; p.Took > 0 {
+		if p := r.Stages[i].Pause; p != (pause{}) {
 			m.pauses = append(m.pauses, p)
+		}
+		if e := r.Stages[i].Election; e != (traffic.Span{}) {
+			m.elections = append(m.elections, e)
 		}
 	}
 	return m

@@ -91,6 +91,9 @@ func (h *History) Count(now time.Time, r *Request) {
 	}
 	every := h.every.Load()
 	weight := max(float64(every)/r.Size.Cost, 1)
+	if r.Elapsed.wait() >= minStall { // it may be the only sign of an outage
+		weight = 1
+	}
 	if weight > 1 && rand.Float64()*weight >= 1 {
 		return
 	}
@@ -110,7 +113,7 @@ func (h *History) Count(now time.Time, r *Request) {
 	t.port = r.Client.Addr.Port()
 	client := clientKey{r.Client.Addr.Addr(), user, r.Client.API}
 	h.clients.at(client).add(t)
-	h.stopwatch.add(r, client, weight)
+	h.stopwatch.add(now, r, client, weight)
 	if r.Failed { // the caller may have no permission for the keys
 		return
 	}

@@ -28,6 +28,27 @@ type Elapsed struct {
 	RateLimited bool
 }
 
+// minStall is the wait from which a request can be Timings.Stall.
+const minStall = 250 * time.Millisecond
+
+// wait returns the part of the latency that an outage can cause.
+func (e Elapsed) wait() time.Duration { return e.Total - e.Throttled - e.Reading }
+
+// Span is a period, in Unix milliseconds. The zero value is empty.
+type Span struct {
+	From int64 `json:"from"`
+	To   int64 `json:"to"`
+}
+
+// SpanOf returns the period between two times.
+func SpanOf(from, to time.Time) Span { return Span{from.UnixMilli(), to.UnixMilli()} }
+
+// Millis returns the duration.
+func (s Span) Millis() float64 { return float64(s.To - s.From) }
+
+// Overlaps reports whether two periods have some time in common.
+func (s Span) Overlaps(o Span) bool { return max(s.From, o.From) < min(s.To, o.To) }
+
 // Timing sums the Elapsed of requests. Counts are estimates, and durations are in milliseconds.
 type Timing struct {
 	Count     float32 `json:"count"`
@@ -35,8 +56,6 @@ type Timing struct {
 	Total     float32 `json:"total"`
 	Throttled float32 `json:"throttled,omitempty"`
 	Reading   float32 `json:"reading,omitempty"`
-	// Longest is the longest wait of one request, without Throttled and Reading.
-	Longest float32 `json:"longest,omitempty"`
 }
 
 // Timings holds the latencies of the requests that one member has served in one interval. Its JSON
@@ -46,6 +65,9 @@ type Timings struct {
 	// Seconds is shorter than Interval for the current interval.
 	Seconds float64       `json:"seconds"`
 	Kinds   [Kinds]Timing `json:"kinds"`
+	// Stall is the longest wait of one request, without Timing.Throttled and Timing.Reading. It is
+	// zero below minStall.
+	Stall Span `json:"stall,omitzero"`
 	// Cost is that of all requests.
 	Cost float32 `json:"cost"`
 	// Busiest is the client whose requests cost the most, Lister the one whose lists did, and
@@ -76,14 +98,18 @@ type Identity struct {
 type stopwatch struct {
 	kinds              [Kinds]Timing
 	listers, throttled table[clientKey]
+	stall              Span
 }
 
-func (s *stopwatch) add(r *Request, client clientKey, weight float64) {
+func (s *stopwatch) add(now time.Time, r *Request, client clientKey, weight float64) {
 	e, w := r.Elapsed, float32(weight)
 	if e.Total == 0 {
 		return
 	}
 	millis := func(d time.Duration) float32 { return w * float32(d) / float32(time.Millisecond) }
+	if e.wait() >= minStall && float64(e.wait().Milliseconds()) > s.stall.Millis() {
+		s.stall = SpanOf(now.Add(-e.wait()), now)
+	}
 	kind := Read
 	switch {
 	case r.Write:
@@ -106,7 +132,6 @@ func (s *stopwatch) add(r *Request, client clientKey, weight float64) {
 	t.Total += millis(e.Total)
 	t.Throttled += millis(e.Throttled)
 	t.Reading += millis(e.Reading)
-	t.Longest = max(t.Longest, millis(e.Total-e.Throttled-e.Reading)/w)
 	if e.Quorum {
 		t.Quorum += w
 	}
@@ -115,7 +140,10 @@ func (s *stopwatch) add(r *Request, client clientKey, weight float64) {
 // read returns Timings without the interval and its costs.
 func (s *stopwatch) read() Timings {
 	waits := s.throttled.top(1)
-	t := Timings{Kinds: s.kinds, Lister: firstUsage(s.listers.top(1)), Throttled: firstUsage(waits)}
+	t := Timings{
+		Kinds: s.kinds, Stall: s.stall, Lister: firstUsage(s.listers.top(1)),
+		Throttled: firstUsage(waits),
+	}
 	t.Throttled.RateLimited = len(waits) > 0 && waits[0].throttled > waits[0].reads/2
 	return t
 }
