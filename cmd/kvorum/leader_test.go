@@ -121,3 +121,13 @@ func TestLeaderTransfer(t *testing.T) {
 	}
 	u.end(t)
 }
+
+// TestLeaderOfMembersThatShareAPort covers a logical cluster whose members are on one machine.
+func TestLeaderOfMembersThatShareAPort(t *testing.T) {
+	one := startFake(t)
+	one.members = nil
+	for id := range uint64(3) {
+		one.members = append(one.members, &pb.Member{ID: 0xa1 + id, ClientURLs: []string{one.url}})
+	}
+	expect(t, 0, []string{"leader", "--endpoints", one.url}, "a1")
+}

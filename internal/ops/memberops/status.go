@@ -228,14 +228,27 @@ func (o Open) Leader(
 	term := make(map[uint64]uint64)
 	found := Leader{ClientURLs: []string{}}
 	rows := o.Statuses(ctx, members.Members)
+	displaced := 0
 	for i, row := range rows {
 		if memberspb.Learns(members.Members[i]) {
 			continue
 		}
 		found.Voters++
+		if row.Displaced {
+			displaced++
+		}
 		if row.Leader != 0 {
 			follow[row.Leader]++
 			term[row.Leader] = max(term[row.Leader], row.Term)
+		}
+	}
+	// Members of a logical cluster on one machine share a port, so only one of them responds. A
+	// linearizable read then shows that a majority follows its leader.
+	if len(follow) == 1 && 2*displaced >= found.Voters {
+		if _, err := conn.MemberList(ctx, true); err == nil {
+			for id := range follow {
+				follow[id] = max(follow[id], found.Voters/2+1)
+			}
 		}
 	}
 	for i, m := range members.Members {
