@@ -201,7 +201,9 @@ func parsePolicy(data []byte) (policy, error) {
 	if err := checkScalars(&document); err != nil {
 		return policy{}, err
 	}
-	return f.policy()
+	p, err := f.policy()
+	p.endsInValue = endsInValue(data)
+	return p, err
 }
 
 var decimal = textutil.Regexp(`^-?(0|[1-9]\d*)$`)
@@ -217,6 +219,10 @@ func checkScalars(node *yaml.Node) error {
 		case target.Tag == "!!null" && !isValue:
 			return fmt.Errorf("line %d: a name or a list item is empty or null; remove it, or "+
 				"quote it", child.Line)
+		case isValue && strings.HasPrefix(node.Content[i-1].Value, "max_") &&
+			target.Kind == yaml.ScalarNode && target.Value == "":
+			return fmt.Errorf("line %d: %s is empty; set it, or remove it for no limit", child.Line,
+				node.Content[i-1].Value)
 		case isValue && node.Content[i-1].Value == "max_keys" && isNumber &&
 			!decimal().MatchString(target.Value):
 			return fmt.Errorf("line %d: invalid max_keys %s: expected only digits, as in 10000",

@@ -16,7 +16,6 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/kvtext"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/bounded"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
@@ -111,7 +110,7 @@ func (c *authImportCommand) run(cmd *cobra.Command, args []string) error {
 	if c.dryRun {
 		return c.print(cmd, steps)
 	}
-	if warning := warningFor(steps); warning != "" {
+	if warning := warningFor(steps, current, file); warning != "" {
 		if err := cmdutil.Confirm(cmd, c.yes, warning); err != nil {
 			return err
 		}
@@ -181,37 +180,6 @@ func (c *authImportCommand) checkOperator(steps []policyStep) error {
 		return err
 	}
 	return checkLockout(steps, certificate.Leaf.Subject.CommonName)
-}
-
-// warningFor lists the steps that require a confirmation. A file that is cut off is still valid
-// YAML, and takes access away. An unset variable in a template does that, or selects all keys.
-func warningFor(steps []policyStep) string {
-	var lines strings.Builder
-	for _, s := range steps {
-		grantsAllKeys := s.action == grantPermission && s.permission.access&^s.oldAccess != 0 &&
-			kvtext.IsAllKeys([]byte(s.permission.key), []byte(s.permission.end))
-		if s.takesAway() || grantsAllKeys || (s.action == setQuota && s.prefix == "") {
-			lines.WriteString(s.String() + "\n")
-		}
-	}
-	if lines.Len() == 0 {
-		return ""
-	}
-	return lines.String() + "These changes take something away, or cover all keys."
-}
-
-// takesAway reports whether a step deletes something, revokes access, or tightens a quota.
-func (s policyStep) takesAway() bool {
-	switch s.action {
-	case addUser, addRole, grantRole:
-		return false
-	case grantPermission:
-		return s.oldAccess&^s.permission.access != 0
-	case setQuota:
-		return s.oldLimits != limits{} && s.limits.lower(s.oldLimits) != s.oldLimits
-	default:
-		return true
-	}
 }
 
 // apply sends the steps in order, and returns the number of those that have succeeded.

@@ -44,7 +44,7 @@ func randomPolicy(random *rand.Rand) policy {
 
 // after is a model of a member. It fails the test for a step that a member would reject.
 func (p policy) after(t *testing.T, s policyStep) policy {
-	p = policy{maps.Clone(p.users), maps.Clone(p.roles), maps.Clone(p.quotas)}
+	p = policy{users: maps.Clone(p.users), roles: maps.Clone(p.roles), quotas: maps.Clone(p.quotas)}
 	roles, hasUser := p.users[s.user]
 	role, hasRole := p.roles[s.role]
 	without := func(roles []string) []string {
@@ -161,6 +161,9 @@ var invalidPolicies = map[string]string{
 	"users: {a: {roles: [~]}}":                "empty or null",
 	"quotas: [{prefix: a, max_keys: 10.000}]": "expected only digits",
 	"quotas: [{prefix: a, max_keys: 010}]":    "expected only digits",
+
+	"quotas: [{prefix: a, max_keys: , max_bytes: 1MiB}]": "max_keys is empty",
+	"quotas: [{prefix: a, max_keys: 1, max_bytes: ''}]":  "max_bytes is empty",
 
 	"quotas: [{prefix: a, max_keys: -1}]":                          "negative",
 	"quotas: [{prefix: a, max_keys: 1}]":                           "does not support quotas",

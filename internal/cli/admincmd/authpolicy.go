@@ -27,6 +27,8 @@ type policy struct {
 	roles map[string][]permission
 	// quotas has the limits of each prefix.
 	quotas map[string]limits
+	// endsInValue is set for a file whose last value may be cut off.
+	endsInValue bool
 }
 
 // keyRange is a key and a range end of the etcd API.
