@@ -29,10 +29,11 @@ func (s *Service) Sizes(
 	// admitted as a small read.
 	read := &pb.RangeRequest{CountOnly: true, Revision: s.Store.Revision()}
 	read.Key, read.RangeEnd = mvcc.PrefixRange(string(req.Prefix))
+	var yielder wait.Yielder
 	err = s.Requests.Meter(ctx, read, func(metered request.Sender) (err error) {
 		resp, err = s.scanSizes(ctx, req, func(visited int64) {
 			_ = metered(traffic.OfCount(visited), func() error { return nil }) // nothing is sent
-			wait.Yield()
+			yielder.Yield()
 		})
 		return err
 	})
