@@ -243,7 +243,8 @@ func (o Open) Leader(
 		}
 	}
 	// Members of a logical cluster on one machine share a port, so only one of them responds. A
-	// linearizable read then shows that a majority follows its leader.
+	// linearizable read then shows that a majority follows its leader, because the leader confirms
+	// that read with a quorum. The count is therefore a lower bound.
 	if len(follow) == 1 && 2*displaced >= found.Voters {
 		if _, err := conn.MemberList(ctx, true); err == nil {
 			for id := range follow {

@@ -27,7 +27,8 @@ type tableFiles struct {
 	dir     string
 	// cacheBytes is the size of the block cache, or 0 if it is unknown.
 	cacheBytes atomic.Int64
-	// hasUnflushedDeletions is set, for good, if FlushDeletions has lacked disk space.
+	// hasUnflushedDeletions disables Scan until the database is opened again. FlushDeletions sets
+	// it if the flush does not fit on the disk.
 	hasUnflushedDeletions atomic.Bool
 }
 
