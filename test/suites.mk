@@ -383,7 +383,7 @@ suite.bench-interfaces = cd bench && $(GO) run . --only interfaces $(ARGS)
 ## measure put latency during a 2 GB snapshot transfer
 suite.bench-snapshot = $(SYSTEM_TEST) -timeout 60m -v ./faults/lagging -args -data=2048 -phase=10s -bounds
 ## time "kvorum du" among a million keys, and the puts during it
-suite.bench-sizes = $(SYSTEM_TEST) -timeout 30m -v ./faults/sizes -args -keys=$(or $(KEYS),1000000) -rounds=10 -bounds
+suite.bench-sizes = $(SYSTEM_TEST) -timeout 30m -v ./faults/sizes -args -keys=$(or $(KEYS),1000000) -samples=7 -rounds=5 -bounds
 ## check that members stay within a memory budget of 128 MiB
 suite.bench-memory = cd bench && $(GO) run . production --only budget
 ## measure a restore of MIB (1024) MiB from a backup

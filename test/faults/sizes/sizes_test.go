@@ -20,7 +20,8 @@ import (
 
 var (
 	keyCount = flag.Int("keys", 2000, "number of keys, a multiple of 1,000")
-	rounds   = flag.Int("rounds", 1, "runs of du in each case")
+	samples  = flag.Int("samples", 1, "samples of each case, an odd number")
+	rounds   = flag.Int("rounds", 1, "runs of du in each sample")
 	bounds   = flag.Bool("bounds", false, "fail if a limit is exceeded, instead of only logging")
 )
 
@@ -44,16 +45,29 @@ func TestPutsDuringDu(t *testing.T) {
 		fill(t, client)
 		// The first command has 1,000 prefixes to choose from. For the second, each key is a row.
 		for _, args := range []string{"du", "du /keys/ --separator :"} {
-			took, idle, busy := measure(t, c, client, strings.Fields(args))
-			t.Logf("%d keys, %s, %q: median %v, max %v; p99 of puts %v without it (%d puts), "+
-				"%v with it (%d puts)", *keyCount, history, args, quantile(took, 0.5),
-				slices.Max(took), quantile(idle, 0.99), len(idle), quantile(busy, 0.99), len(busy))
-			isSlow := slices.Max(took) >= maxDuration
-			delaysPuts := quantile(busy, 0.99) >= maxSlowdown*quantile(idle, 0.99)
-			if *bounds && (isSlow || delaysPuts) {
-				t.Errorf("du must take less than %v, and not double the p99", maxDuration)
-			}
+			t.Logf("%d keys, %s, %q", *keyCount, history, args)
+			compare(t, c, client, strings.Fields(args))
 		}
+	}
+}
+
+// compare judges the median of several samples. One stall of the disk delays more than 1% of the
+// puts of a sample, and then decides its p99, whether or not du is running.
+func compare(t *testing.T, c *harness.Cluster, client *clientv3.Client, args []string) {
+	var durations []time.Duration
+	var ratios []float64
+	for range *samples {
+		took, idle, busy := measure(t, c, client, args)
+		durations = append(durations, took...)
+		without, with := quantile(idle, 0.99), quantile(busy, 0.99)
+		ratios = append(ratios, float64(with)/float64(without))
+		t.Logf("  p99 of %d puts: %v without it, %v with it", len(busy), without, with)
+	}
+	slices.Sort(ratios)
+	ratio, slowest := ratios[len(ratios)/2], slices.Max(durations)
+	t.Logf("  median ratio %.2f; du takes %v, at most %v", ratio, quantile(durations, 0.5), slowest)
+	if *bounds && (slowest >= maxDuration || ratio >= maxSlowdown) {
+		t.Errorf("du must take less than %v, and not double the p99", maxDuration)
 	}
 }
 
