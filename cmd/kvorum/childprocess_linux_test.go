@@ -267,6 +267,7 @@ func TestElectorInKubernetes(t *testing.T) {
 	}
 	for _, flag := range []string{
 		inCluster, "--kubeconfig=file", "--lock=endpoints", "--label=role=leader",
+		"--kubeconfig=https://user@host", // resembles a secret
 	} {
 		if out, status := elector(flag); out != "--election=e "+flag+"\n" || status != 7 {
 			t.Errorf("%s: status %d, %s", flag, status, out)

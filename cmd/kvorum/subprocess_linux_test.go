@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 )
@@ -35,6 +36,18 @@ func TestGuardedCommandDoesNotOutliveTheGuard(t *testing.T) {
 		must(t)(nil, guard.Process.Signal(sig))
 		if rest, _ := io.ReadAll(out); bytes.Contains(rest, []byte("survived")) {
 			t.Errorf("%v: %s", sig, rest)
+		}
+	}
+}
+
+func TestMemberHidesSecretsFromDebugVars(t *testing.T) {
+	for _, before := range [][]string{nil, {"--name=first"}} {
+		s := newServe(t, t.TempDir())
+		_, log := startProgram(t, append(append(before, s.args...), "--discovery-password=hush")...)
+		waitFor(t, log, "serving client traffic")
+		_, vars := httpDo(t, http.MethodGet, "http://"+s.client+"/debug/vars", "")
+		if !strings.Contains(vars, `"--discovery-password=(hidden)"`) {
+			t.Errorf("with %q before the command: %.500s", before, vars)
 		}
 	}
 }

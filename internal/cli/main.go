@@ -31,7 +31,11 @@ func Main() {
 		delayFirstCollection()
 	}
 	args := slices.Clone(cmdutil.CommandLine(os.Args))
-	secret.HideArguments(os.Args) // /debug/vars and pprof show them without authentication
+	// A member's /debug/vars and pprof show os.Args without authentication. Its command may follow
+	// a flag. Other commands are exempt, because a search of a large value takes longer than a put.
+	if len(args) > 0 && (RunsMember(args) || commands[args[0]] == nil) {
+		secret.HideArguments(os.Args)
+	}
 	os.Exit(RunUntilSignal(args, os.Stdin, os.Stdout, os.Stderr))
 }
 
@@ -75,8 +79,10 @@ func Run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 	root.SetOut(out)
 	root.SetErr(errOut)
 	cmd, err := root.ExecuteContextC(ctx)
-	if typeset := cmdutil.Typeset(args); typeset != "" && usage.Is(err) {
-		err = usage.Errorf("%w%s", err, typeset)
+	if usage.Is(err) {
+		if typeset := cmdutil.Typeset(args); typeset != "" {
+			err = usage.Errorf("%w%s", err, typeset)
+		}
 	}
 	if err != nil && RunsMember(args) {
 		// A member sends no request on the caller's behalf, whatever has caused its failure.
