@@ -23,6 +23,8 @@ func NewTextList(out io.Writer, keysOnly bool) List {
 	return &textList{out: out, keysOnly: keysOnly}
 }
 
+const textBufferBytes = 64 << 10
+
 type textList struct {
 	out      io.Writer
 	keysOnly bool
@@ -37,6 +39,13 @@ func (l *textList) Add(kvs []*mvccpb.KeyValue) error {
 			lines = terminal.AppendQuote(append(lines, '\t'), kv.Value)
 		}
 		lines = append(lines, '\n')
+		// A buffer for many large values would spend more time on growing than on their text.
+		if len(lines) >= textBufferBytes {
+			if _, err := l.out.Write(lines); err != nil {
+				return err
+			}
+			lines = lines[:0]
+		}
 	}
 	l.lines = lines
 	_, err := l.out.Write(lines)

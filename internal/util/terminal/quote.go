@@ -1,6 +1,8 @@
 package terminal
 
 import (
+	"encoding/binary"
+	"math/bits"
 	"slices"
 	"strconv"
 	"sync"
@@ -50,6 +52,17 @@ func appendEscaped(dst, b []byte) []byte {
 	dst = slices.Grow(dst, maxEscapeBytes*len(b))
 	dst = dst[:cap(dst)]
 	for i := 0; i < len(b); {
+		// Binary data has too few plain bytes in a row to gain from this.
+		if word := wordAt(b, i); word&highBits == 0 {
+			// dst has room for the whole word. Later bytes overwrite what follows its plain start.
+			binary.LittleEndian.PutUint64(dst[n:], word)
+			plain := plainBytes(word)
+			i += plain
+			n += plain
+			if plain == wordBytes {
+				continue
+			}
+		}
 		// Only 11xxxxxx 10xxxxxx can start a longer character. One condition covers both bytes,
 		// because the processor would mispredict two of them in binary data.
 		mayBeLonger := i+1 < len(b) && (b[i]^0xc0)|(b[i+1]^0x80) < 0x40
@@ -67,6 +80,31 @@ func appendEscaped(dst, b []byte) []byte {
 		i++
 	}
 	return dst[:n]
+}
+
+// A word is several bytes, with the first in its lowest bits.
+const (
+	wordBytes = 8
+	lowBits   = 0x0101010101010101
+	highBits  = 0x80 * lowBits
+)
+
+// wordAt returns the word at an offset, or one that is not ASCII if b ends before its last byte.
+func wordAt(b []byte, i int) uint64 {
+	if len(b)-i < wordBytes {
+		return highBits
+	}
+	return binary.LittleEndian.Uint64(b[i:])
+}
+
+// plainBytes returns the number of bytes that need no escape at the start of a word of ASCII. Each
+// term sets the high bit of a byte that needs one. Its borrow affects only later bytes.
+func plainBytes(word uint64) int {
+	control := word - ' '*lowBits
+	del := word + lowBits
+	quote := (word ^ '"'*lowBits) - lowBits
+	backslash := (word ^ '\\'*lowBits) - lowBits
+	return bits.TrailingZeros64((control|del|quote|backslash)&highBits) / 8
 }
 
 // appendEscapedRune appends a character outside of ASCII.

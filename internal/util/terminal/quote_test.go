@@ -14,6 +14,9 @@ func FuzzAppendQuote(f *testing.F) {
 	} {
 		f.Add([]byte(seed))
 	}
+	for b := range 256 { // each byte within a word of plain text
+		f.Add(append([]byte("some text"[:b%9]), byte(b), 'a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'))
+	}
 	binary := make([]byte, 1<<16)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(binary)
 	f.Add(binary)
