@@ -11,7 +11,19 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
+	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
+
+// TestLargeValuesCountAsSeveralMisses checks that reads of few large values can grow the caches.
+func TestLargeValuesCountAsSeveralMisses(t *testing.T) {
+	const blocks = 12
+	s := openState(t, openDB(t), Options{})
+	write(t, s, func(w *Writer) { w.Put([]byte("k"), make([]byte, blocks*pebbledb.BlockBytes), 0) })
+	_, err := s.Range(t.Context(), &pb.RangeRequest{Key: []byte("k")})
+	if _, misses := s.ValueCache(); err != nil || misses < blocks {
+		t.Errorf("%d misses, %v", misses, err)
+	}
+}
 
 // TestSeveralReaders checks that every part of a range is read, and that none hides an error.
 func TestSeveralReaders(t *testing.T) {

@@ -86,7 +86,7 @@ func (c *caches) ResizeIndex(sizeBytes int64) {
 	}
 }
 
-// ValueCacheMisses returns the number of small values that requests have read from Pebble.
+// ValueCacheMisses returns the number of blocks that requests have read from Pebble.
 // It restarts from zero when a snapshot is installed.
 func (c *caches) ValueCacheMisses() uint64 {
 	g := c.db.acquire()

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kvorum/kvorum/internal/util/assert"
+	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
 // Cache is a size-limited FIFO cache of recently written or read values. The Writer and the readers
@@ -27,8 +28,8 @@ type Cache struct {
 	// slots before it may be evicted.
 	committed int
 	large     []*Entry // values too large to cache, held until Pebble has them
-	// misses counts the reads from Pebble that larger caches could have saved: those of values of
-	// up to MaxMissBytes, a cursor's searches of the runs, and the lookups that find a key in them.
+	// misses counts the reads from Pebble that larger caches could have saved: the blocks of
+	// values, a cursor's searches of the runs, and the lookups that find a key in them.
 	misses atomic.Uint64
 	// stored may use another 1/storedDivisor of the budget.
 	stored storedCache
@@ -48,9 +49,6 @@ const (
 	cacheOverheadBytes = 64
 	// MaxCachedBytes is the size of the largest value that is cached.
 	MaxCachedBytes = 4 << 10
-	// MaxMissBytes is the size of the largest value whose read from Pebble counts as a miss.
-	// Reading a larger one costs little compared with sending it.
-	MaxMissBytes = 8 << 10
 	// storedDivisor limits the storedCache, which comes on top of the budget, to half of it.
 	storedDivisor = 2
 	// minShiftedSlots is the number of evicted slots below which the queue is not shifted.
@@ -191,6 +189,10 @@ func (c *Cache) Resize(sizeBytes int64) {
 	c.trimLocked(sizeBytes)
 	c.stored.trim(sizeBytes / storedDivisor)
 }
+
+// MissesOf returns the misses that the read of a value counts as. The time of its decompression is
+// proportional to its size.
+func MissesOf(valueBytes int) int { return 1 + valueBytes/pebbledb.BlockBytes }
 
 // CountMisses records n reads from Pebble that larger caches could have saved.
 func (c *Cache) CountMisses(n int) { c.misses.Add(uint64(n)) }

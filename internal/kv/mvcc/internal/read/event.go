@@ -73,9 +73,7 @@ func (rd *Reader) Events(
 		if err != nil {
 			return nil, 0, err
 		}
-		if len(r.Value) <= index.MaxMissBytes {
-			rd.current.Cache.CountMisses(1)
-		}
+		rd.current.Cache.CountMisses(index.MissesOf(len(r.Value)))
 		e := Event{
 			Revision: rev, Deleted: r.Tombstone, KV: r.KeyValue(rev.Main),
 			Attribution: string(r.Attribution),

@@ -143,13 +143,11 @@ func (s *selection) eachRecord(
 		return nil
 	}
 	if s.cache != nil {
-		small := 0
+		misses := 0
 		for _, i := range positions {
-			if s.matches[i].ValueBytes() <= index.MaxMissBytes {
-				small++
-			}
+			misses += index.MissesOf(s.matches[i].ValueBytes())
 		}
-		s.cache.CountMisses(small)
+		s.cache.CountMisses(misses)
 	}
 	list := index.MatchList{Matches: s.matches, From: s.from, Tables: s.tables, Readers: s.readers}
 	return list.ReadRecords(ctx, positions, visit)
