@@ -81,3 +81,25 @@ func (r *blockReader) next() bool {
 	r.key = append(r.key[:shared], suffix...)
 	return true
 }
+
+// skipSharing passes the next entries of a page while their keys start with the first n bytes of
+// the current key. It returns their total weight. It builds no keys, so afterward only those n
+// bytes of r.key are valid, which is all that next needs. It leaves a malformed entry to next.
+func (r *blockReader) skipSharing(n int) (weight int64) {
+	rest := r.rest
+	for {
+		shared, used := binary.Uvarint(rest)
+		if used <= 0 || shared < uint64(n) {
+			break
+		}
+		_, afterKey := cutBytes(rest[used:])
+		body, afterBody := cutBytes(afterKey)
+		if len(body) == 0 {
+			break
+		}
+		weight += flags(body[0]).weight()
+		rest = afterBody
+	}
+	r.rest = rest
+	return weight
+}

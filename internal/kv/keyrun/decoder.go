@@ -42,12 +42,22 @@ func (d *decoder) signed() int64 {
 
 // bytes reads a byte string that follows its length. The result aliases the input.
 func (d *decoder) bytes() []byte {
-	n := d.number()
-	if n > uint64(len(d.rest)) {
+	b, rest := cutBytes(d.rest)
+	if b == nil {
 		d.fail()
 		return nil
 	}
-	b := d.rest[:n:n]
-	d.rest = d.rest[n:]
+	d.rest = rest
 	return b
+}
+
+// cutBytes splits off a byte string that follows its length. Both results are nil if it is
+// malformed.
+func cutBytes(input []byte) (b, rest []byte) {
+	n, used := binary.Uvarint(input)
+	if used <= 0 || n > uint64(len(input)-used) {
+		return nil, nil
+	}
+	end := used + int(n)
+	return input[used:end:end], input[end:]
 }

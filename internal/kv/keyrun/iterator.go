@@ -57,9 +57,10 @@ type Iterator struct {
 	page          uint32      // the page's number
 	weightUpTo    int64       // of all earlier pages
 
-	// The last page that was read. Consecutive searches often end in the same page.
+	// The last page that was read. Consecutive searches often end in the same page, even with a
+	// Reset between them. A run never changes, so the copy stays right.
 	buffer   []byte // empty if there is none
-	buffered uint32 // its number
+	buffered pageID
 
 	// The current change. The fields after valid are meaningful only if it is set.
 	pageReader   blockReader // in buffer
@@ -72,6 +73,12 @@ type Iterator struct {
 	target []byte // the key of the last search, or scratch space for lastKeyInPage
 }
 
+// pageID identifies a page. The ID of its run would not, because it may be used again.
+type pageID struct {
+	run  *Run
+	page uint32
+}
+
 // Reset prepares the iterator for a run. It has no position until the first search.
 func (it *Iterator) Reset(r *Run, from pebbledb.Reader, selected Pages) {
 	it.run = r
@@ -80,7 +87,6 @@ func (it *Iterator) Reset(r *Run, from pebbledb.Reader, selected Pages) {
 	it.tables = nil
 	it.err = nil
 	it.valid = false
-	it.buffer = it.buffer[:0] // the same page number means another page in another run
 }
 
 // Bypass makes the iterator read its pages from tables, unless that is nil, instead of through the
@@ -309,6 +315,11 @@ func (it *Iterator) seekInPage(found bool, main int64) {
 		if reached {
 			return
 		}
+		if order < 0 {
+			// Keys that also have the byte in which this one differs precede the target too.
+			equalBytes := sharedBytes(it.pageReader.key, it.target)
+			it.weightBefore += it.pageReader.skipSharing(equalBytes + 1)
+		}
 	}
 }
 
@@ -396,12 +407,12 @@ func (it *Iterator) load(page uint32) bool {
 	if it.err != nil {
 		return false
 	}
-	if len(it.buffer) == 0 || it.buffered != page {
+	if id := (pageID{it.run, page}); len(it.buffer) == 0 || it.buffered != id {
 		if err := it.fillBuffer(page); err != nil {
 			it.fail(err)
 			return false
 		}
-		it.buffered = page
+		it.buffered = id
 	}
 	it.pageReader.reset(it.buffer)
 	return true
