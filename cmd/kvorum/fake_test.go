@@ -36,6 +36,8 @@ type fakeMember struct {
 	last *pb.RangeRequest
 	// denied, if not nil, is the error that Range returns.
 	denied error
+	// lacksQuorum fails a linearizable MemberList.
+	lacksQuorum bool
 }
 
 func startFake(t *testing.T) *fakeMember {
@@ -215,10 +217,13 @@ func (f *fakeMember) Txn(_ context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 }
 
 func (f *fakeMember) MemberList(
-	context.Context, *pb.MemberListRequest,
+	_ context.Context, r *pb.MemberListRequest,
 ) (*pb.MemberListResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if r.Linearizable && f.lacksQuorum {
+		return nil, status.Error(codes.DeadlineExceeded, "no quorum")
+	}
 	return &pb.MemberListResponse{Header: f.header(), Members: f.members}, nil
 }
 

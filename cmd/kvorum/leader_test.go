@@ -130,4 +130,8 @@ func TestLeaderOfMembersThatShareAPort(t *testing.T) {
 		one.members = append(one.members, &pb.Member{ID: 0xa1 + id, ClientURLs: []string{one.url}})
 	}
 	expect(t, 0, []string{"leader", "--endpoints", one.url}, "a1")
+	one.mu.Lock()
+	one.lacksQuorum = true
+	one.mu.Unlock()
+	expect(t, exitFailure, []string{"leader", "--endpoints", one.url}, "No leader")
 }

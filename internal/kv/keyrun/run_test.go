@@ -197,6 +197,18 @@ func TestFilterHasFewFalsePositives(t *testing.T) {
 	}
 }
 
+func TestIteratorForgetsThePageOfAnotherRun(t *testing.T) {
+	var it Iterator
+	for main := int64(1); main <= 2; main++ {
+		db := openDB(t)
+		run := write(t, db, NewWriter(1, &list{{Key: []byte("k"), Main: main}}, 0, 100))
+		it.Reset(run, db.Reader, Pages{})
+		if !it.Find("k", Hash("k")) || it.Main() != main {
+			t.Errorf("got revision %d and %v, want %d", it.Main(), it.Err(), main)
+		}
+	}
+}
+
 func TestListAndDelete(t *testing.T) {
 	db := openDB(t)
 	ids := []uint64{1, 1 + slots, slots - 1}

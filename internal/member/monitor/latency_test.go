@@ -347,6 +347,18 @@ func TestCausesHideTheClientsOfOtherUsers(t *testing.T) {
 	}
 }
 
+func TestAdviceCountsTheSilentMembers(t *testing.T) {
+	var l Latency
+	l.advise(0, 3, false)
+	if l.Advice != "" {
+		t.Errorf("an idle cluster has the advice %q", l.Advice)
+	}
+	l.advise(1, 3, false)
+	if !strings.HasPrefix(l.Advice, "1 of 3 members did not respond") {
+		t.Errorf("the advice is %q", l.Advice)
+	}
+}
+
 func TestCauseQuotesMemberNames(t *testing.T) {
 	for _, kind := range []CauseKind{SlowDisk, SlowLink, SlowApply, PausedMember} {
 		c := Cause{Culprit: Culprit{Kind: kind, Member: "a\x1b[2J", Peer: "b\n"}}

@@ -126,6 +126,26 @@ func TestSamplingKeepsRates(t *testing.T) {
 	}
 }
 
+func TestSamplingKeepsTheLongestWait(t *testing.T) {
+	var h History
+	r := request(1, "", put("a/1"), nil)
+	count := func(e Elapsed) {
+		r.Elapsed = e
+		h.Count(epoch, r)
+	}
+	for range 200_000 {
+		count(Elapsed{Total: time.Millisecond})
+	}
+	count(Elapsed{Total: 3 * time.Second, Throttled: time.Second})
+	count(Elapsed{Total: time.Second})
+	count(Elapsed{Total: time.Minute, Reading: time.Minute})
+	end := epoch.Add(Interval)
+	got, want := h.Timings(end, epoch, end)[0].Stall, SpanOf(epoch.Add(-2*time.Second), epoch)
+	if got != want {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
 func TestPrefixesWithIDsAreFolded(t *testing.T) {
 	for format, want := range map[string]string{
 		"/shop/orders/%d/state": "/shop/orders/", "/shop/%d/a/b/c": "/shop/", "order:%d": "order:",
