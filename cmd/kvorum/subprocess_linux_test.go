@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -41,14 +42,20 @@ func TestGuardedCommandDoesNotOutliveTheGuard(t *testing.T) {
 }
 
 func TestMemberHidesSecretsFromDebugVars(t *testing.T) {
-	for _, before := range [][]string{nil, {"--name=first"}} {
-		s := newServe(t, t.TempDir())
-		_, log := startProgram(t, append(append(before, s.args...), "--discovery-password=hush")...)
+	s := newServe(t, t.TempDir())
+	for _, command := range []string{
+		"serve", "--name=default serve", "recover --start --yes --from=default",
+	} {
+		args := slices.Concat(strings.Fields(command), s.args[1:])
+		member, log := startProgram(t, append(args, "--discovery-password=hush")...)
 		waitFor(t, log, "serving client traffic")
 		_, vars := httpDo(t, http.MethodGet, "http://"+s.client+"/debug/vars", "")
 		if !strings.Contains(vars, `"--discovery-password=(hidden)"`) {
-			t.Errorf("with %q before the command: %.500s", before, vars)
+			t.Errorf("%s: %.500s", command, vars)
 		}
+		mustRun(t, nil, "put k v --endpoints "+s.client)
+		must(t)(nil, member.Process.Signal(syscall.SIGTERM))
+		must(t)(io.Copy(io.Discard, log))
 	}
 }
 

@@ -15,26 +15,20 @@ import (
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
-	"github.com/kvorum/kvorum/internal/util/secret"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
 // Main runs the command line of this process, and exits.
 func Main() {
-	if args := cmdutil.CommandLine(os.Args); RunsMember(args) {
+	args := slices.Clone(cmdutil.CommandLine(os.Args))
+	if RunsMember(args) {
 		if config.KernelTuning(args[1:], os.Environ()) {
 			daemon.RelaxTimers()
 		}
 		daemon.AbortOnPanic()
 	} else {
 		delayFirstCollection()
-	}
-	args := slices.Clone(cmdutil.CommandLine(os.Args))
-	// A member's /debug/vars and pprof show os.Args without authentication. Its command may follow
-	// a flag. Other commands are exempt, because a search of a large value takes longer than a put.
-	if len(args) > 0 && (RunsMember(args) || commands[args[0]] == nil) {
-		secret.HideArguments(os.Args)
 	}
 	os.Exit(RunUntilSignal(args, os.Stdin, os.Stdout, os.Stderr))
 }

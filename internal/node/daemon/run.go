@@ -21,6 +21,7 @@ import (
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
+	"github.com/kvorum/kvorum/internal/util/secret"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
@@ -40,6 +41,7 @@ type Streams struct {
 // Run runs a member until ctx is canceled or the member stops. flags supplies the process-level
 // settings, such as logging.
 func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Streams) error {
+	secret.HideArguments(os.Args) // /debug/vars and pprof show them without authentication
 	// Log rotation and certificate renewal send SIGHUP, often to all members at the same time.
 	ctx, stopSignals := procgroup.NotifyTerminalClosed(ctx)
 	defer stopSignals()

@@ -23,8 +23,11 @@ func HideArguments(args []string) {
 	for i, arg := range args {
 		switch name, _, whole := strings.Cut(arg, "="); {
 		case !secretFlag().MatchString(name):
-			arg = urlCredentials().ReplaceAllString(arg, "${1}"+hidden+"${2}")
-			args[i] = secretParameter().ReplaceAllString(arg, "${1}"+hidden)
+			safe := urlCredentials().ReplaceAllString(arg, "${1}"+hidden+"${2}")
+			safe = secretParameter().ReplaceAllString(safe, "${1}"+hidden)
+			if safe != arg { // other goroutines may be reading the program's name
+				args[i] = safe
+			}
 		case whole:
 			args[i] = name + "=" + hidden
 		case i+1 < len(args):
