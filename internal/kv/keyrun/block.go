@@ -84,7 +84,7 @@ func (r *blockReader) next() bool {
 
 // skipSharing passes the next entries of a page while their keys start with the first n bytes of
 // the current key. It returns their total weight. It builds no keys, so afterward only those n
-// bytes of r.key are valid, which is all that next needs. It leaves a malformed entry to next.
+// bytes of r.key are valid, which is all that next needs. It leaves a truncated entry to next.
 func (r *blockReader) skipSharing(n int) (weight int64) {
 	rest := r.rest
 	for {

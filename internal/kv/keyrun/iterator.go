@@ -409,6 +409,7 @@ func (it *Iterator) load(page uint32) bool {
 	}
 	if id := (pageID{it.run, page}); len(it.buffer) == 0 || it.buffered != id {
 		if err := it.fillBuffer(page); err != nil {
+			it.buffer = it.buffer[:0] // it may no longer have the page in it.buffered
 			it.fail(err)
 			return false
 		}
