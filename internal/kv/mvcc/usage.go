@@ -12,7 +12,7 @@ func (s *State) IndexBytes() int64 {
 	return sizeBytes
 }
 
-// ValueCache returns the memory that the value cache uses, and the number of small values that
+// ValueCache returns the memory that the value cache uses, and the number of blocks that
 // requests have read from Pebble. It is safe for concurrent use.
 func (s *State) ValueCache() (usedBytes int64, misses uint64) { return s.view.Cache.Usage() }
 

@@ -15,7 +15,7 @@ const (
 	// the block cache grow. That many reads from Pebble take about 3% of a core.
 	manyValueMisses = 500
 	// missSamples is the number of samples over which those misses are averaged, so that an
-	// occasional page of a list does not grow the caches.
+	// occasional read of less than 2,000 blocks does not grow the caches.
 	missSamples = 4
 	// blockCacheShare is the fraction of the database's logical size that the block cache uses
 	// while reads from disk are rare, up to maxUsualBlockBytes.
