@@ -7,6 +7,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/client/keyspb"
@@ -67,7 +68,9 @@ func (s *Service) PastRange(
 		return fmt.Errorf("%w: %w, and %s: specify a later time, or revision %d", ErrNoHistory,
 			early, noArchive, early.revision)
 	case s.Archive == nil:
-		return err
+		// Scripts search the output of "get --rev" for etcd's text.
+		return fmt.Errorf("%w: %s, and %s: specify revision %d or a later one", ErrNoHistory,
+			rpctypes.ErrCompacted.Error(), noArchive, s.Store.CompactRevision())
 	case !isInKeyOrder(read):
 		return fmt.Errorf("%w for a sorted read, because it has been compacted: read in "+
 			"ascending key order", ErrNoHistory)
