@@ -205,7 +205,11 @@ func (a *Applier) Apply(ctx context.Context, batches []Batch) error {
 		}
 	}
 	for i := 1; i < len(batches); i++ {
-		if _, err := a.Execute(ctx, batches[i].trial(i == largest)); err != nil {
+		_, err := a.Execute(ctx, batches[i].trial(i == largest))
+		if ctx.Err() != nil {
+			return context.Cause(ctx) // err would report a write with an unknown outcome
+		}
+		if err != nil {
 			return fmt.Errorf("nothing was written, because a dry run of the keys from %q onward "+
 				"failed: %w", batches[i].Changes[0].Key, err)
 		}

@@ -238,6 +238,22 @@ func TestDeniedKeyStopsCopyBeforeFirstWrite(t *testing.T) {
 	}
 }
 
+func TestInterruptedTrialIsNoUnknownOutcome(t *testing.T) {
+	f := newFakeKV("/a/", 50)
+	p, _ := f.source().PlanCopy(t.Context(), subtree.CopyOptions{From: "/a/", To: "/b/"})
+	batches, _ := f.source().Batches(t.Context(), p)
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	unknown := errors.New("the write may or may not have been applied")
+	a := subtree.Applier{Execute: func(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error) {
+		interrupt()
+		return nil, unknown
+	}}
+	if err := a.Apply(ctx, batches); !errors.Is(err, context.Canceled) || errors.Is(err, unknown) {
+		t.Errorf("got %v", err)
+	}
+}
+
 // The printed undo would lack a transaction that an interruption has abandoned.
 func TestInterruptionWaitsForTheTransactionInFlight(t *testing.T) {
 	f := newFakeKV("/a/", 50)
