@@ -59,6 +59,7 @@ quotas:
 		{root, "auth import -", cutAfter("max_keys: 5\n"), "pass --yes"},
 		{root, "auth import -", cutAfter("max_bytes: 6") + "\n", "pass --yes"},
 		{root, "auth import -", "quotas:\n- prefix: new/\n  max_keys: 1", "may be cut off"},
+		{root, "auth import - --dry-run", "quotas:\n- prefix: new/\n  max_keys: 1", "be cut off"},
 		{root, "auth import -", strings.Replace(allKeys, `""`, "/", 1), "access to all keys"},
 		{root, "auth import -", "users: {bob: {roles: [ra, root]}}", "access to all keys"},
 		{root, "auth import -", "users: {bob: {}, eve: {}}", "+ user eve"},

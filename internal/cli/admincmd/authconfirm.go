@@ -12,11 +12,13 @@ import (
 // This file decides which imports need a confirmation. A file that is cut off, or that has an unset
 // variable of a template, is often still valid YAML. It then takes access away, or widens it.
 
+const cutOffWarning = "The file may be cut off, because its last line has no newline."
+
 // warningFor returns all steps and the reasons to confirm them, or "" if there is none.
 func warningFor(steps []policyStep, cluster, file policy) string {
 	var reasons []string
 	if file.endsInValue && len(steps) > 0 {
-		reasons = append(reasons, "The file may be cut off, because its last line has no newline.")
+		reasons = append(reasons, cutOffWarning)
 	}
 	if slices.ContainsFunc(steps, policyStep.takesAway) {
 		reasons = append(reasons, "The import takes away a user, a role, access or a limit.")

@@ -107,6 +107,9 @@ func (c *authImportCommand) run(cmd *cobra.Command, args []string) error {
 			warnOfWildcard(cmd.ErrOrStderr(), s.prefix)
 		}
 	}
+	if file.endsInValue && len(steps) > 0 && (c.dryRun || c.yes) { // no confirmation shows it
+		fmt.Fprintln(cmd.ErrOrStderr(), cutOffWarning)
+	}
 	if c.dryRun {
 		return c.print(cmd, steps)
 	}
