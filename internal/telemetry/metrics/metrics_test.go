@@ -426,7 +426,7 @@ func TestTwoServicesWatch(t *testing.T) {
 		}}},
 	})
 	if got := value(t, scrape(m),
-		`etcd_server_stream_failures_total{API="watch",Type="send"}`); got != 0 {
+		`etcd_network_server_stream_failures_total{API="watch",Type="send"}`); got != 0 {
 		t.Errorf("%v failures", got)
 	}
 }

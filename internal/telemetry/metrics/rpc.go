@@ -411,7 +411,7 @@ func (x *method) collect(s sender) {
 	if api := map[string]string{
 		"Watch": "watch", "LeaseKeepAlive": "lease-keepalive",
 	}[x.name]; api != "" && x.kind == bidiKind {
-		const name, help = "etcd_server_stream_failures_total",
+		const name, help = "etcd_network_server_stream_failures_total",
 			"Number of streams that failed while sending or receiving a message."
 		s.counter(name, help, x.sendFailures.Load(), "Type", "send", "API", api)
 		s.counter(name, help, x.receiveFailures.Load(), "Type", "receive", "API", api)

@@ -55,7 +55,7 @@ func (m *Metrics) Text() (string, error) {
 // methodPrefixes are the name prefixes of the metrics that rpcs.collectMethods emits.
 var methodPrefixes = []string{
 	"grpc_server_", "etcd_server_request_duration_", "etcd_server_range_duration_",
-	"etcd_server_stream_failures_", "etcd_debugging_server_watch_send_loop_",
+	"etcd_network_server_stream_failures_", "etcd_debugging_server_watch_send_loop_",
 }
 
 // gatherer returns a Gatherer for at least the given names. Only withHealth queries other members.
