@@ -35,6 +35,7 @@ func TestBehavior(t *testing.T) {
 				`^(member down: hashkv|no quorum: (member list|alarm list|put k v|get k))$`,
 				`^exit 1$`, "`4` (unavailable, or outcome unknown)",
 			},
+			{`/metrics$`, `^etcd_server_stream_failures_`, "`etcd_server_stream_failures_total`"},
 		})
 }
 
