@@ -33,7 +33,7 @@ func (s *Service) Sizes(
 	err = s.Requests.Meter(ctx, read, func(metered request.Sender) (err error) {
 		resp, err = s.scanSizes(ctx, req, func(visited int64) {
 			_ = metered(traffic.OfCount(visited), func() error { return nil }) // nothing is sent
-			yielder.Yield()
+			yielder.Yield(ctx)
 		})
 		return err
 	})

@@ -1,6 +1,7 @@
 package wait
 
 import (
+	"context"
 	"runtime"
 	"runtime/metrics"
 	"time"
@@ -33,9 +34,9 @@ type Yielder struct {
 // should be called several times per millisecond. Unlike a sleep, which takes at least a
 // millisecond, it costs almost nothing if the core is not needed.
 //
-// It does sleep while other work, such as a garbage collection, has all other cores. The runtime
-// would otherwise poll the network only every 10 ms.
-func (y *Yielder) Yield() {
+// It does sleep while other work, such as a garbage collection, has all other cores, unless ctx is
+// done. The runtime would otherwise poll the network only every 10 ms.
+func (y *Yielder) Yield(ctx context.Context) {
 	if y.calls == 0 {
 		y.began = time.Now()
 		y.hadCore = y.began
@@ -44,7 +45,7 @@ func (y *Yielder) Yield() {
 		}
 	}
 	y.calls++
-	for y.shouldPause() {
+	for y.shouldPause() && ctx.Err() == nil {
 		before := time.Now()
 		time.Sleep(time.Millisecond)
 		y.paused += time.Since(before)

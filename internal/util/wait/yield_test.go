@@ -1,6 +1,8 @@
 package wait
 
 import (
+	"cmp"
+	"context"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -15,17 +17,20 @@ func TestYieldPausesForLongWorkWithinItsShare(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		// The other cores are busy at the start of each period.
-		busy, period, least, most time.Duration
+		busy, period, timeout, least, most time.Duration
 	}{
 		{name: "requests", busy: ms / 2, period: 2 * ms},
 		{name: "a collection", busy: 150 * ms, period: time.Hour, least: 149 * ms, most: 150 * ms},
 		{name: "saturated", busy: time.Hour, period: time.Hour, least: 330 * ms, most: 335 * ms},
+		{name: "canceled", busy: time.Hour, period: time.Hour, timeout: 9 * ms, most: 9 * ms},
 	} {
 		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), cmp.Or(c.timeout, time.Hour))
+			defer cancel()
 			began := time.Now()
 			y := Yielder{isBusy: func() bool { return time.Since(began)%c.period < c.busy }}
 			for range steps {
-				y.Yield()
+				y.Yield(ctx)
 				time.Sleep(step)
 			}
 			if paused := time.Since(began) - steps*step; paused < c.least || paused > c.most {
