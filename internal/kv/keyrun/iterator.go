@@ -89,6 +89,13 @@ func (it *Iterator) Reset(r *Run, from pebbledb.Reader, selected Pages) {
 	it.valid = false
 }
 
+// Resume is like Reset for all pages, but Find can continue from the last position in the same run.
+func (it *Iterator) Resume(r *Run, from pebbledb.Reader) {
+	keepsPosition := it.valid && it.run == r
+	it.Reset(r, from, Pages{})
+	it.valid = keepsPosition
+}
+
 // Bypass makes the iterator read its pages from tables, unless that is nil, instead of through the
 // block cache. It suits one pass over many pages. The caller must close the result after that.
 func (it *Iterator) Bypass(tables *pebbledb.TableList) *pebbledb.Scanner {
@@ -147,6 +154,14 @@ func (it *Iterator) Find(key string, hash uint64) bool {
 	}
 	if !content.filter.mayHave(hash) {
 		return false
+	}
+	// The keys of a transaction often ascend, and each then needs only a few steps.
+	isAhead := it.valid && it.section == i && it.buffered == pageID{it.run, it.page} &&
+		string(it.Key()) < key
+	if isAhead && key < string(it.sectionReader.key) {
+		it.target = append(it.target[:0], key...)
+		it.stepToTarget(Newest)
+		return it.IsAt(key)
 	}
 	it.enterSection(i, content.pages)
 	found := it.seekInSection(key, Newest)
@@ -309,7 +324,14 @@ func (it *Iterator) seekInSection(key string, main int64) bool {
 // seekInPage completes a search for it.target, if it has found a page. The result can be the first
 // change of the next page, because a page's end key may lie beyond its last change.
 func (it *Iterator) seekInPage(found bool, main int64) {
-	for it.readPage(found); it.valid; it.Next() {
+	it.readPage(found)
+	it.stepToTarget(main)
+}
+
+// stepToTarget moves forward to the newest change of it.target at or before a revision, or else to
+// the next key.
+func (it *Iterator) stepToTarget(main int64) {
+	for ; it.valid; it.Next() {
 		order := bytes.Compare(it.pageReader.key, it.target)
 		reached := order > 0 || (order == 0 && it.main <= main)
 		if reached {

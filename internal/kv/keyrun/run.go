@@ -40,6 +40,12 @@ type Run struct {
 	keptBytes    atomic.Int64 // the size of the records that are in memory
 }
 
+// MayDeleteAfter returns false only if the run has no tombstone after a revision.
+func (r *Run) MayDeleteAfter(main int64) bool {
+	onlyCreates := r.Weight == r.Changes
+	return r.Last > main && !onlyCreates
+}
+
 // read appends a record of the run to b. It copies the value, so that no iterator pins a block of
 // Pebble's cache.
 func (r *Run) read(b []byte, from pebbledb.Reader, page uint32, kind recordKind) ([]byte, error) {

@@ -150,7 +150,37 @@ func TestMergedRunAgainstHistory(t *testing.T) {
 				t.Fatalf("seed %d, %q at %d: got %v, want %v", seed, key, main, got, want)
 			}
 		}
+		// Ascending searches continue from the position that any earlier call has left.
+		var targets []string
+		for range 100 {
+			targets = append(targets, randomKey(r))
+		}
+		slices.Sort(targets)
+		for _, key := range targets {
+			if r.IntN(8) == 0 {
+				it.KeyAhead(randomKey(r), r.IntN(2))
+			}
+			it.Resume(run, db.Reader)
+			_, has := slices.BinarySearch(keys, key)
+			found := it.Find(key, Hash(key))
+			if found != has || (found && it.Main() != lastChange(history, key, Newest).Main) {
+				t.Fatalf("seed %d: wrong result of an ascending search for %q", seed, key)
+			}
+			it.SkipTo(key, r.Int64N(revisions))
+		}
 		must(t, it.Err())
+	}
+}
+
+func TestMayDeleteAfter(t *testing.T) {
+	create := Change{Key: []byte("a"), Main: 5, Create: 5}
+	tombstone := Change{Key: []byte("b"), Main: 5, Deleted: true, Replaces: true}
+	db := openDB(t)
+	creates := write(t, db, NewWriter(1, &list{create}, 0, 100))
+	both := write(t, db, NewWriter(2, &list{create, tombstone}, 0, 100))
+	got := []bool{creates.MayDeleteAfter(4), both.MayDeleteAfter(4), both.MayDeleteAfter(5)}
+	if want := []bool{false, true, false}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 
@@ -202,7 +232,7 @@ func TestIteratorForgetsThePageOfAnotherRun(t *testing.T) {
 	for main := int64(1); main <= 2; main++ {
 		db := openDB(t)
 		run := write(t, db, NewWriter(1, &list{{Key: []byte("k"), Main: main}}, 0, 100))
-		it.Reset(run, db.Reader, Pages{})
+		it.Resume(run, db.Reader)
 		if !it.Find("k", Hash("k")) || it.Main() != main {
 			t.Errorf("got revision %d and %v, want %d", it.Main(), it.Err(), main)
 		}

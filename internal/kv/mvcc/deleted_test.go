@@ -31,6 +31,21 @@ func TestDeletedIsBounded(t *testing.T) {
 	}
 }
 
+func TestDeletedSkipsTheRunsBeforeTheFirstDelete(t *testing.T) {
+	s := openState(t, openDB(t), Options{IndexBytes: 1 << 16})
+	putKeys(t, s, 0, 3000)
+	spillAll(t, s)
+	write(t, s, func(w *Writer) {
+		_, _, err := w.DeleteRange(numberedKey(1500), nil, false)
+		must(t, err)
+	})
+	got, err := s.deleted(DeletedRequest{Limit: 9}, 1000)
+	must(t, err)
+	if got.Count != 1 || got.Next != "" {
+		t.Errorf("got %+v, want one key and no further part", got)
+	}
+}
+
 // deleted is Deleted with a limit on the visited keys.
 func (s *State) deleted(q DeletedRequest, maxVisited int) (DeletedPage, error) {
 	s.source.Effort.SkippedKeys = maxVisited

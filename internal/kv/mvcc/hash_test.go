@@ -290,7 +290,7 @@ func TestTombstoneAtCompactionRevisionIsKept(t *testing.T) {
 
 // TestHashFromTables compares the two ways of reading, on several tables and a memtable.
 func TestHashFromTables(t *testing.T) {
-	db := openDB(t)
+	db := openDBWithoutCompactions(t)
 	s := openState(t, db, Options{Readers: 2})
 	rng := rand.New(rand.NewPCG(1, 2))
 	for i := range 60 {
@@ -303,13 +303,12 @@ func TestHashFromTables(t *testing.T) {
 			}
 		})
 	}
-	hashWithCache := func(cacheBytes int64) (hash uint32, cacheUses int64) {
+	hashWithCache := func(cacheBytes int64) (hash uint32, uses int64) {
 		db.SetCacheBytes(cacheBytes)
-		before := pebbledb.Unwrap(db).Metrics().BlockCache
+		before := cacheUses(db)
 		h, err := s.HashAt(t.Context(), 0, HashRetained)
 		must(t, err)
-		after := pebbledb.Unwrap(db).Metrics().BlockCache
-		return h.Hash, after.Hits + after.Misses - before.Hits - before.Misses
+		return h.Hash, cacheUses(db) - before
 	}
 	want, allUses := hashWithCache(1 << 30)
 	got, uses := hashWithCache(4096)

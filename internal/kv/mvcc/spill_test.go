@@ -252,6 +252,26 @@ func putKeys(t *testing.T, s *State, from, to int) {
 
 func numberedKey(i int) []byte { return fmt.Appendf(nil, "key/%06d", i) }
 
+func TestLongVisitBypassesTheBlockCache(t *testing.T) {
+	const keys = 50_000
+	db := openDBWithoutCompactions(t)
+	s := openState(t, db, Options{IndexBytes: 1 << 20})
+	putKeys(t, s, 0, keys)
+	must(t, db.Flush())
+	usageWithCache := func(cacheBytes int64) (usage Usage, uses int64) {
+		db.SetCacheBytes(cacheBytes)
+		before := cacheUses(db)
+		write(t, s, func(w *Writer) { usage = w.Usage(PrefixRange("key/")) })
+		return usage, cacheUses(db) - before
+	}
+	want, allUses := usageWithCache(1 << 30)
+	got, uses := usageWithCache(1)
+	if got != want || got.Keys != keys || uses > allUses/2 {
+		t.Errorf("%+v with %d uses of the cache, want %+v with at most half of %d", got, uses, want,
+			allUses)
+	}
+}
+
 // TestIndexIsBounded writes without a goroutine that calls Spill.
 func TestIndexIsBounded(t *testing.T) {
 	opts := Options{IndexBytes: 128 << 10, BuildBytes: 256 << 10}

@@ -19,9 +19,27 @@ import (
 
 func openDB(t *testing.T) pebbledb.DB {
 	t.Helper()
-	db, err := pebbledb.Open("db", &pebble.Options{
-		FS: vfs.NewMem(), DisableWAL: true, Logger: quiet{t},
-	}, nil)
+	return openDBWith(t, &pebble.Options{})
+}
+
+// openDBWithoutCompactions is for tests that count the uses of the block cache. A compaction uses
+// it too, and replaces the tables that a read would take directly.
+func openDBWithoutCompactions(t *testing.T) pebbledb.DB {
+	t.Helper()
+	return openDBWith(t, &pebble.Options{
+		DisableAutomaticCompactions: true, L0StopWritesThreshold: 1000,
+	})
+}
+
+func cacheUses(db pebbledb.DB) int64 {
+	cache := pebbledb.Unwrap(db).Metrics().BlockCache
+	return cache.Hits + cache.Misses
+}
+
+func openDBWith(t *testing.T, opts *pebble.Options) pebbledb.DB {
+	t.Helper()
+	opts.FS, opts.DisableWAL, opts.Logger = vfs.NewMem(), true, quiet{t}
+	db, err := pebbledb.Open("db", opts, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,9 @@
 package index
 
 import (
+	"cmp"
+	"context"
+
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
@@ -29,16 +32,41 @@ func (v *View) ForPass(keys int64) *View {
 	return &pass
 }
 
-// bypass applies keyrun.Iterator.Bypass to all runs.
-func (c *Cursor) bypass(tables *pebbledb.TableList) (release func()) {
-	var scanners []*pebbledb.Scanner
-	for i := range c.runs {
-		scanners = append(scanners, c.runs[i].Bypass(tables))
+// longVisitKeys is the number of keys after which a visit may be a pass. It takes so long that the
+// count of the whole range costs little more.
+const longVisitKeys = 1 << 14
+
+// bypassingOnceLong wraps visit, and applies ForPass for the callers that do not know their size.
+func (c *Cursor) bypassingOnceLong(iv Interval, visit func(*Entry) bool) func(*Entry) bool {
+	if len(c.runs) == 0 || c.view.tables != nil {
+		return visit
 	}
-	return func() {
-		for _, s := range scanners {
-			s.Close()
+	visited := 0
+	return func(e *Entry) bool {
+		visited++
+		if visited == longVisitKeys {
+			// At the latest revision, a count needs only two searches of each run.
+			keys, err := c.view.CountAt(context.Background(), iv, c.view.Meta.Revision)
+			c.err = cmp.Or(c.err, err)
+			c.bypass(c.view.ForPass(keys).tables)
 		}
+		return visit(e)
+	}
+}
+
+// bypass applies keyrun.Iterator.Bypass to all runs, unless tables is nil. release must follow.
+func (c *Cursor) bypass(tables *pebbledb.TableList) {
+	if tables == nil {
+		return
+	}
+	for i := range c.runs {
+		c.scanners = append(c.scanners, c.runs[i].Bypass(tables))
+	}
+}
+
+func (c *Cursor) release() {
+	for _, s := range c.scanners {
+		s.Close()
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"iter"
 
 	"github.com/kvorum/kvorum/internal/kv/keyrun"
+	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
 // Cursor iterates in key order over the existing and the deleted keys of all layers and runs. Its
@@ -27,6 +28,7 @@ type Cursor struct {
 	trees    []treePosition
 	treesBuf [4]treePosition // backs trees: two layers with two trees each
 	runs     []keyrun.Iterator
+	scanners []*pebbledb.Scanner // see bypass
 	// hiding holds the trees of deleted keys that are not iterated, but still hide lower layers.
 	hiding []*tree
 	err    error // the first error of Count or Get; the iterators of the runs keep their own
@@ -71,15 +73,21 @@ func (v *View) Cursor(at int64, keys Keys) *Cursor {
 	return c
 }
 
-// DeletedCursor returns a cursor for at least the keys whose last change is a delete.
+// DeletedCursor returns a cursor for at least the keys whose last change is a delete after the
+// compaction revision. Its other entries may be outdated.
 func (v *View) DeletedCursor() *Cursor {
-	if v.IsLayered() {
-		// A newer layer may have created a key again, which only its existing keys show.
-		return v.Cursor(v.Meta.Revision, AllKeys)
+	// Nothing before the first of those deletes matters.
+	recent := *v
+	for len(recent.Disk.Runs) > 0 && !recent.Disk.Runs[0].MayDeleteAfter(v.Meta.Compacted) {
+		recent.Disk.Runs = recent.Disk.Runs[1:]
 	}
-	c := &Cursor{view: v, At: v.Meta.Revision}
-	c.addTree(v.Active.dead)
-	return c
+	if len(recent.Disk.Runs) == 0 && v.Frozen == nil {
+		c := &Cursor{view: v, At: v.Meta.Revision}
+		c.addTree(v.Active.dead)
+		return c
+	}
+	// A newer layer may have created a key again, which only its existing keys show.
+	return recent.Cursor(v.Meta.Revision, AllKeys)
 }
 
 // Count returns the number of keys in iv that existed at the cursor's revision.

@@ -13,6 +13,9 @@ import (
 // runIterators holds iterators for reuse, because each has a buffer for a page.
 var runIterators = sync.Pool{New: func() any { return new(keyrun.Iterator) }}
 
+// finders holds an iterator for each run, oldest first, which stays where its last search ended.
+var finders = sync.Pool{New: func() any { return new([]keyrun.Iterator) }}
+
 // Find returns an entry that has the last change of key at or before a revision, or nil. An
 // entry that has to be read from the runs counts as a miss of the cache.
 func (d Disk) Find(from pebbledb.Reader, c *Cache, key string, at int64) (*Entry, error) {
@@ -32,12 +35,16 @@ func (d Disk) Find(from pebbledb.Reader, c *Cache, key string, at int64) (*Entry
 // findInRuns implements Find. The runs have consecutive ranges of revisions, so the newest one with
 // a change up to the revision has the last such change.
 func findInRuns(from pebbledb.Reader, runs []*keyrun.Run, key string, at int64) (*Entry, error) {
-	it := runIterators.Get().(*keyrun.Iterator)
-	defer runIterators.Put(it)
+	iterators := finders.Get().(*[]keyrun.Iterator)
+	defer finders.Put(iterators)
+	if len(*iterators) < len(runs) {
+		*iterators = make([]keyrun.Iterator, len(runs))
+	}
 	hash := keyrun.Hash(key)
-	for _, r := range slices.Backward(runs) {
+	for i, r := range slices.Backward(runs) {
 		var e *Entry
-		it.Reset(r, from, keyrun.Pages{})
+		it := &(*iterators)[i]
+		it.Resume(r, from)
 		if r.First <= at && it.Find(key, hash) {
 			e = storedEntry(it, key, WithValues)
 		}

@@ -41,7 +41,8 @@ func set[Key string | []byte](r *Scanned, key Key, main, droppedAt int64, sized 
 // order, until it fails. iv must not be a single key.
 func (v *View) ScanLatest(iv Interval, visit func(*Scanned) error) error {
 	c := v.Cursor(v.Meta.Revision, AllKeys)
-	defer c.bypass(v.Disk.listTables(v.From, v.Disk.sizeBytes()))()
+	defer c.release()
+	c.bypass(v.Disk.listTables(v.From, v.Disk.sizeBytes()))
 	c.seekTrees(iv.Start)
 	c.seekRuns(iv.Start)
 	var latest Scanned

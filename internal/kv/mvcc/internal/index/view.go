@@ -137,10 +137,9 @@ func (v *View) AscendAt(iv Interval, at int64, values Values, visit func(*Entry)
 	}
 	c := v.Cursor(at, ExistingKeys)
 	c.values = values
-	if v.tables != nil {
-		defer c.bypass(v.tables)()
-	}
-	c.ascendOverGaps(iv, visit)
+	defer c.release()
+	c.bypass(v.tables)
+	c.ascendOverGaps(iv, c.bypassingOnceLong(iv, visit))
 	return c.Failure()
 }
 
