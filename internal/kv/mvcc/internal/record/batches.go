@@ -24,7 +24,7 @@ const (
 	maxBatchBytes = 2 * spanBytes
 	// The first span has firstSpanRevisions main revisions. A later one has at most maxSpanGrowth
 	// times those of an earlier one, because the next revisions may be denser.
-	firstSpanRevisions = 64
+	firstSpanRevisions = 1
 	maxSpanGrowth      = 4
 	maxSpanRevisions   = 1 << 32
 )
