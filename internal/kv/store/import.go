@@ -30,7 +30,7 @@ type Import struct {
 	besideMember bool
 }
 
-// recordWriter is a *tableWriter. Import must not reach Pebble's types; see package pebbledb.
+// recordWriter hides a *tableWriter. Import must not reach Pebble's types; see package pebbledb.
 type recordWriter interface {
 	set(key, value []byte) error
 	ingest(pebbledb.DB) error
@@ -94,7 +94,8 @@ func importInto(
 	}
 	tables := newTableWriter(o, o.join(name), pebbledb.Unwrap(db).TableFormat())
 	i := &Import{
-		db: db, opts: o, batch: db.NewBatch(), tables: tables, keys: keys,
+		db: db, opts: o, batch: db.NewBatch(), keys: keys,
+		tables:    &overlappedWriter{tables: tables},
 		loader:    mvcc.NewLoader(compacted, pruned),
 		summaries: mvcc.Summarizer{SummaryBytes: o.SummaryBytes},
 	}
