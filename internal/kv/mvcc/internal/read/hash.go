@@ -182,23 +182,25 @@ func (s *Source) eachRecord(
 		return err
 	}
 	defer records.Close()
+	valueBytes := int(s.Meta.Bytes / max(s.KeyCount(), 1))
 	var list []record.Revision
 	for rev := range revisions {
 		list = append(list, rev)
 		if len(list) < tableReadRecords {
 			continue
 		}
-		if err := readInOrder(list, tables, records, visit); err != nil {
+		if err := readInOrder(list, valueBytes, tables, records, visit); err != nil {
 			return err
 		}
 		list = list[:0]
 	}
-	return readInOrder(list, tables, records, visit)
+	return readInOrder(list, valueBytes, tables, records, visit)
 }
 
 // readInOrder takes the records that tables provides in their turn, and the others from records.
 func readInOrder(
-	list []record.Revision, tables *pebbledb.TableList, records *record.Reader, visit recordVisitor,
+	list []record.Revision, valueBytes int, tables *pebbledb.TableList, records *record.Reader,
+	visit recordVisitor,
 ) error {
 	next := 0 // the first record that has not been visited
 	visitNext := func(value []byte) error {
@@ -235,7 +237,7 @@ func readInOrder(
 		buffer = record.AppendKey(buffer, rev)
 		keys[i] = buffer[i*record.KeyBytes:]
 	}
-	_, err := tables.Read(keys, 0, func(i int, value []byte) error {
+	_, err := tables.Read(keys, valueBytes, func(i int, value []byte) error {
 		if i < next {
 			return nil // a table with later revisions came first
 		}

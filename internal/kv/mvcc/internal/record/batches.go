@@ -86,7 +86,7 @@ func InBatches(
 	if err != nil {
 		return err
 	}
-	spans := &spanSource{it: it, rest: all, revisions: firstSpanRevisions}
+	spans := &spanSource{it: it, rest: all, revisions: firstSpanRevisions, mayBeInGap: true}
 	spans.last = make(chan error, 1)
 	spans.last <- nil
 	var running sync.WaitGroup
@@ -101,10 +101,12 @@ func InBatches(
 // spanSource hands out consecutive spans.
 type spanSource struct {
 	mu        sync.Mutex
-	it        pebbledb.Iterator // finds the first record of each span
+	it        pebbledb.Iterator // finds the first record after a gap
 	rest      Span              // empty at the end, and after an error
 	revisions int64             // the length of the next span
 	last      chan error        // receives the result of the latest span
+	// mayBeInGap is set until a span has records. A seek for each span would read a block twice.
+	mayBeInGap bool
 }
 
 // readAll reads and delivers spans until there are none left.
@@ -139,7 +141,9 @@ func (s *spanSource) take(result chan error) (_ Span, previous <-chan error) {
 	}
 	// The seek skips the revisions that were never used, of which a restore leaves a billion. If it
 	// finds no valid key, the span takes the rest, and its reader meets any error again.
-	if s.it.SeekGE(AppendKey(nil, Revision{Main: span.From})) {
+	if !s.mayBeInGap {
+		span.To = span.From + min(s.revisions, span.To-span.From)
+	} else if s.it.SeekGE(AppendKey(nil, Revision{Main: span.From})) {
 		if first, err := DecodeKey(s.it.Key()); err == nil {
 			span.To = first.Main + min(s.revisions, span.To-first.Main)
 		}
@@ -158,6 +162,7 @@ func (s *spanSource) finish(span Span, b *Batch, err error) {
 		s.rest = Span{}
 		return
 	}
+	s.mayBeInGap = b.records == 0
 	// A span that has skipped unused revisions does not predict the next one.
 	revisions := min(span.To-span.From, s.revisions)
 	s.revisions = max(1, min(
