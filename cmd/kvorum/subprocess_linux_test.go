@@ -41,6 +41,24 @@ func TestGuardedCommandDoesNotOutliveTheGuard(t *testing.T) {
 	}
 }
 
+func TestClosedOutputReleasesTheLock(t *testing.T) {
+	s := startServed(t, "http")
+	for _, line := range []string{"lock job", "elect job me"} {
+		closed, out, err := os.Pipe()
+		must(t)(nil, err)
+		must(t)(nil, closed.Close())
+		cmd := exec.Command(os.Args[0], strings.Fields(line+" --ttl 600 --endpoints "+s.client)...)
+		cmd.Env = append(os.Environ(), beProgramEnv+"=1")
+		cmd.Stdout = out
+		runErr := cmd.Run()
+		must(t)(nil, out.Close())
+		next := runLine(t, "", "lock", "--endpoints", s.client, "--nonblock", "job", "true")
+		if runErr == nil || next.status != 0 {
+			t.Fatalf("%s returned %v, and the next lock %v", line, runErr, next)
+		}
+	}
+}
+
 func TestMemberHidesSecretsFromDebugVars(t *testing.T) {
 	s := newServe(t, t.TempDir())
 	for _, command := range []string{

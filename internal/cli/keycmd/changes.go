@@ -2,8 +2,6 @@ package keycmd
 
 import (
 	"context"
-	"os"
-	"os/signal"
 	"strings"
 	"syscall"
 
@@ -39,11 +37,7 @@ func NewChangesCommand() *cobra.Command {
 				return err
 			}
 			defer c.Close()
-			// Catch SIGPIPE. Otherwise, a write to a closed standard output would kill the process
-			// before it has saved the feed's position and released the feed's lock.
-			brokenPipe := make(chan os.Signal, 1)
-			signal.Notify(brokenPipe, syscall.SIGPIPE)
-			defer signal.Stop(brokenPipe)
+			defer procgroup.CatchBrokenPipe()() // the feed must save its position
 			until := procgroup.NotifyHangup
 			if flags.To != cdc.Stdout && !flags.IsURL() {
 				until = func(ctx context.Context) (context.Context, context.CancelFunc) {

@@ -9,8 +9,25 @@ import (
 
 // NotifyHangup returns a copy of ctx that is also canceled by SIGHUP (the terminal was closed) and
 // SIGQUIT (Ctrl-\), so that the caller can release locks and other resources. Signals that are
-// ignored, as under nohup, remain ignored.
+// ignored, as under nohup, remain ignored. It includes [CatchBrokenPipe].
 func NotifyHangup(ctx context.Context) (context.Context, context.CancelFunc) {
+	restore := CatchBrokenPipe()
+	ctx, cancel := notifyHangup(ctx)
+	return ctx, func() {
+		cancel()
+		restore()
+	}
+}
+
+// CatchBrokenPipe makes a write to a closed standard output, as after "| head", return an error.
+// SIGPIPE would otherwise kill the process before it has released its resources.
+func CatchBrokenPipe() (restore func()) {
+	caught := make(chan os.Signal, 1)
+	signal.Notify(caught, syscall.SIGPIPE)
+	return func() { signal.Stop(caught) }
+}
+
+func notifyHangup(ctx context.Context) (context.Context, context.CancelFunc) {
 	var signals []os.Signal
 	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGQUIT} {
 		if !signal.Ignored(s) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/netutil"
+	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -81,7 +82,7 @@ func (f *CompareFlags) Run(
 	if err != nil {
 		return err
 	}
-	defer ignoreSIGPIPE()()
+	defer procgroup.CatchBrokenPipe()()
 	progress := terminal.NewProgress(errOut)
 	defer progress.End()
 	res := &Result{

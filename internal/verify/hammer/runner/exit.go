@@ -3,8 +3,6 @@ package runner
 import (
 	"errors"
 	"fmt"
-	"os"
-	"os/signal"
 	"syscall"
 
 	"github.com/kvorum/kvorum/internal/util/procgroup"
@@ -47,15 +45,6 @@ func (r *Result) exitError() error {
 		}
 	}
 	return nil
-}
-
-// ignoreSIGPIPE makes a write to a closed pipe, as after "| head", return an error. SIGPIPE would
-// otherwise kill the process before it cleans up keys, members and mounts. The returned function
-// restores the default.
-func ignoreSIGPIPE() (stop func()) {
-	gone := make(chan os.Signal, 1)
-	signal.Notify(gone, syscall.SIGPIPE)
-	return func() { signal.Stop(gone) }
 }
 
 // ignoreEPIPE returns nil if err means that the reader closed the pipe, and err otherwise.

@@ -28,7 +28,7 @@ const goneVariable = "KVORUM_TRIAL_TEST_GONE"
 
 func TestMain(m *testing.M) {
 	if os.Getenv(goneVariable) != "" {
-		defer ignoreSIGPIPE()()
+		defer procgroup.CatchBrokenPipe()()
 		broken := &checker.Verdict{Violations: []*checker.Violation{{}}}
 		res := &Result{Runs: []*Run{{Result: &hammer.Result{}, Verdict: broken}}}
 		if exit := (procgroup.ExitError{}); errors.As(res.report(os.Stdout, os.Stdout, "text", ""),

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/verify/faultlab"
 	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
@@ -240,7 +241,7 @@ func (f *Flags) Run(ctx context.Context, version string, out, errOut io.Writer) 
 	if err != nil {
 		return err
 	}
-	defer ignoreSIGPIPE()()
+	defer procgroup.CatchBrokenPipe()()
 	progress := terminal.NewProgress(errOut)
 	defer progress.End()
 	s := target{flags: f, progress: progress, before: &space{}}
