@@ -177,6 +177,7 @@ func TestUsageErrorSuggestions(t *testing.T) {
 		"get a -x":                      "unknown flag -x (",
 		"get a --revision 7":            "unknown flag --revision, did you mean --rev?",
 		"up --ports 27000":              "unknown flag --ports, did you mean --base-port?",
+		"quota delete /a/":              "did you mean kvorum quota delete --prefix /a/?",
 		"up --archive b --archive-key=": "--archive-key is empty",
 		"up --name x": "--name: it is a flag of `kvorum serve`, which runs a " +
 			"single member (",

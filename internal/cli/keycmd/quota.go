@@ -73,7 +73,8 @@ func (f *prefixFlag) read(cmd *cobra.Command) ([]byte, error) {
 }
 
 func newQuotaSetCommand() *cobra.Command {
-	return new(quotaChange).command("set", "Create or replace the quota of a prefix",
+	return new(quotaChange).command("set --prefix PREFIX",
+		"Create or replace the quota of a prefix",
 		`Create the quota of a prefix, or replace both of its limits. To remove an existing limit, set it to
 0. To change only one limit, use "kvorum quota update". This requires the root role.
 
@@ -84,7 +85,8 @@ not count. A limit may be below the current usage; no keys are deleted, but the 
 }
 
 func newQuotaUpdateCommand() *cobra.Command {
-	return (&quotaChange{update: true}).command("update", "Change a limit of an existing quota",
+	return (&quotaChange{update: true}).command("update --prefix PREFIX",
+		"Change a limit of an existing quota",
 		"Change a limit of an existing quota, and keep the other one. This requires the root role.",
 		"  kvorum quota update --prefix /a/ --max-keys 10")
 }
@@ -191,7 +193,7 @@ func newQuotaDeleteCommand() *cobra.Command {
 		}
 		return &cmdutil.Result{Object: map[string]bool{"deleted": true}, Lines: []string{"OK"}}, nil
 	}}
-	cmd := c.Command("delete", "Remove the quota of a prefix",
+	cmd := c.Command("delete --prefix PREFIX", "Remove the quota of a prefix",
 		"Remove the quota of a prefix. Its keys are not affected. This requires the root role.",
 		"  kvorum quota delete --prefix /a/")
 	prefix.add(cmd)
