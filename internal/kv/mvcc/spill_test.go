@@ -10,10 +10,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"weak"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/kvorum/kvorum/internal/kv/keyrun"
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
@@ -269,6 +271,34 @@ func TestLongVisitBypassesTheBlockCache(t *testing.T) {
 	if got != want || got.Keys != keys || uses > allUses/2 {
 		t.Errorf("%+v with %d uses of the cache, want %+v with at most half of %d", got, uses, want,
 			allUses)
+	}
+}
+
+func TestSearchesKeepNoMergedRun(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // a pool has a part for each processor
+	s := openState(t, openDB(t), Options{IndexBytes: 1 << 16})
+	var runs []weak.Pointer[keyrun.Run]
+	search := func() {
+		_, err := s.view.FindAt("absent", s.Revision())
+		must(t, err)
+	}
+	for keys := 0; len(s.view.Disk.Runs) >= len(runs); keys += 50 {
+		runs = runs[:0]
+		for _, r := range s.view.Disk.Runs {
+			runs = append(runs, weak.Make(r))
+		}
+		search()
+		putKeys(t, s, keys, keys+50)
+		spillAll(t, s)
+	}
+	for range 5 { // a pool drops what two collections have found unused
+		search()
+		runtime.GC()
+	}
+	for i, w := range runs {
+		if r := w.Value(); r != nil && !slices.Contains(s.view.Disk.Runs, r) {
+			t.Errorf("merged run %d of %d is still in memory", i, len(runs))
+		}
 	}
 }
 

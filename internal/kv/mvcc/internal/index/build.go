@@ -52,8 +52,9 @@ func (v *View) findReplaced(keys []*Entry, readers int) ([]*Entry, error) {
 	errs := make([]error, workers)
 	parallel(workers, func(worker int) {
 		start, end := partition(len(keys), workers, worker)
+		var f finder
 		for i := start; i < end; i++ {
-			old, err := findInRuns(v.From, v.Disk.Runs, keys[i].Key, keyrun.Newest)
+			old, err := f.find(v.From, v.Disk.Runs, keys[i].Key, keyrun.Newest)
 			if err != nil {
 				errs[worker] = err
 				return

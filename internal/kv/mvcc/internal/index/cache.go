@@ -35,6 +35,8 @@ type Cache struct {
 	stored storedCache
 	// gaps has its own limit, maxGapBytes.
 	gaps gapCache
+	// finders belongs to one store, because a finder starts anew for other runs.
+	finders sync.Pool
 }
 
 // cacheSlot is an element of the cache's queue.

@@ -13,8 +13,12 @@ import (
 // runIterators holds iterators for reuse, because each has a buffer for a page.
 var runIterators = sync.Pool{New: func() any { return new(keyrun.Iterator) }}
 
-// finders holds an iterator for each run, oldest first, which stays where its last search ended.
-var finders = sync.Pool{New: func() any { return new([]keyrun.Iterator) }}
+// finder has an iterator for each run, which stays where its last search ended. The zero value is
+// ready for use.
+type finder struct {
+	runs      []*keyrun.Run
+	iterators []keyrun.Iterator
+}
 
 // Find returns an entry that has the last change of key at or before a revision, or nil. An
 // entry that has to be read from the runs counts as a miss of the cache.
@@ -25,25 +29,30 @@ func (d Disk) Find(from pebbledb.Reader, c *Cache, key string, at int64) (*Entry
 	if e := c.stored.get(key, d.Horizon); e != nil && e.Main <= at {
 		return e, nil
 	}
-	e, err := findInRuns(from, d.Runs, key, at)
+	f, ok := c.finders.Get().(*finder)
+	if !ok {
+		f = new(finder)
+	}
+	defer c.finders.Put(f)
+	e, err := f.find(from, d.Runs, key, at)
 	if e != nil {
 		c.CountMisses(1)
 	}
 	return e, err
 }
 
-// findInRuns implements Find. The runs have consecutive ranges of revisions, so the newest one with
+// find implements Disk.Find. The runs have consecutive ranges of revisions, so the newest one with
 // a change up to the revision has the last such change.
-func findInRuns(from pebbledb.Reader, runs []*keyrun.Run, key string, at int64) (*Entry, error) {
-	iterators := finders.Get().(*[]keyrun.Iterator)
-	defer finders.Put(iterators)
-	if len(*iterators) < len(runs) {
-		*iterators = make([]keyrun.Iterator, len(runs))
+func (f *finder) find(
+	from pebbledb.Reader, runs []*keyrun.Run, key string, at int64,
+) (*Entry, error) {
+	if !slices.Equal(f.runs, runs) { // an old iterator would keep a merged run in memory
+		*f = finder{slices.Clone(runs), make([]keyrun.Iterator, len(runs))}
 	}
 	hash := keyrun.Hash(key)
 	for i, r := range slices.Backward(runs) {
 		var e *Entry
-		it := &(*iterators)[i]
+		it := &f.iterators[i]
 		it.Resume(r, from)
 		if r.First <= at && it.Find(key, hash) {
 			e = storedEntry(it, key, WithValues)
@@ -144,6 +153,7 @@ func weightAfter(ctx context.Context, it *keyrun.Iterator, iv Interval, at int64
 // eachLeased calls visit for the keys that had a lease at the horizon.
 func (d Disk) eachLeased(from pebbledb.Reader, visit func(key string, lease int64)) error {
 	var it keyrun.Iterator
+	var f finder
 	for i, r := range d.Runs {
 		it.Reset(r, from, keyrun.Pages{Leased: true})
 		for it.Seek("", keyrun.Newest); it.Valid(); it.Next() {
@@ -152,7 +162,7 @@ func (d Disk) eachLeased(from pebbledb.Reader, visit func(key string, lease int6
 			}
 			key := string(it.Key())
 			// A newer run may have deleted the key, or changed its lease.
-			newer, err := findInRuns(from, d.Runs[i+1:], key, keyrun.Newest)
+			newer, err := f.find(from, d.Runs[i+1:], key, keyrun.Newest)
 			if err != nil {
 				return err
 			}
