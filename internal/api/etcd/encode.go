@@ -1,8 +1,6 @@
 package etcd
 
 import (
-	"slices"
-
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -52,7 +50,7 @@ func (a rangeResponse) AppendTo(b []byte) []byte {
 	for _, kv := range a.Kvs {
 		size += 1 + protowire.SizeBytes(keyValueSize(kv))
 	}
-	b = appendHeader(slices.Grow(b, size), a.Header)
+	b = appendHeader(wire.Grow(b, size), a.Header)
 	for _, kv := range a.Kvs {
 		b = appendKeyValue(b, kv)
 	}

@@ -3,10 +3,11 @@ package etcdhttp
 import (
 	"bytes"
 	"encoding/base64"
-	"slices"
 	"strconv"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // pairJSONBytes is the size of a key-value pair in JSON without its key and value, if its numbers
@@ -24,7 +25,7 @@ func (m *boundedMarshaler) marshalRange(resp *pb.RangeResponse) ([]byte, error) 
 	for _, kv := range resp.Kvs {
 		size += base64.StdEncoding.EncodedLen(len(kv.Key)+len(kv.Value)) + pairJSONBytes
 	}
-	out := append(slices.Grow([]byte(`{"header":`), size), header...)
+	out := append(wire.Grow([]byte(`{"header":`), size), header...)
 	out = append(out, `,"kvs":[`...)
 	for _, kv := range resp.Kvs {
 		out = append(out, '{')

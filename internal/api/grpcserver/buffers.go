@@ -2,8 +2,9 @@ package grpcserver
 
 import (
 	"math/bits"
-	"slices"
 	"sync"
+
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // messagePool reuses the buffers into which messages are encoded. Their size is not known in
@@ -60,7 +61,7 @@ func (s *sendBuffer) grow(b []byte, n int) []byte {
 	class := sizeClass(len(b) + n)
 	if class >= len(sendBuffers) {
 		s.pooled = nil
-		return slices.Grow(b, n)
+		return wire.Grow(b, n)
 	}
 	if s.pooled, _ = sendBuffers[class].Get().(*[]byte); s.pooled == nil {
 		s.pooled = new(make([]byte, 0, minSendBytes<<class))

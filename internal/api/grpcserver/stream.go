@@ -10,7 +10,6 @@ import (
 	"io"
 	"math"
 	"runtime"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -27,6 +26,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
 // messagePrefix is the size of the prefix of a gRPC message: a one-byte compression flag and a
@@ -678,7 +678,7 @@ func appendMessage(b []byte, m any) ([]byte, error) {
 	if err := checkMessageSize(size); err != nil {
 		return nil, err
 	}
-	b = slices.Grow(b, messagePrefix+size)[:messagePrefix]
+	b = wire.Grow(b, messagePrefix+size)[:messagePrefix]
 	clear(b)
 	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, p)
 	if err != nil {
