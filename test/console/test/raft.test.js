@@ -113,19 +113,26 @@ async function run(line) {
  * @param {string} name
  */
 async function checkStoredLog(page, name) {
+  // One call reads all cells, because each new entry of another member shifts the oldest one out.
+  const cells = await row(page, name)
+    .locator('.slots .applied')
+    .evaluateAll((all) =>
+      all.map((cell) => ({
+        position: cell.querySelector('b')?.textContent,
+        title: cell.getAttribute('title'),
+      })),
+    );
   const output = await cluster.paste(`kvorum inspect log kvorum-data/${name} -o json`);
   const stored = new Map();
   for (const line of output.trim().split('\n')) {
     const { index, term, requests = [] } = JSON.parse(line);
     stored.set(`${index} · term ${term}`, requests.join(' · '));
   }
-  const cells = await row(page, name).locator('.slots .applied').all();
   assert.ok(cells.length > 0);
-  for (const cell of cells) {
-    const position = await cell.locator('b').innerText();
+  for (const { position, title } of cells) {
     const requests = stored.get(position);
     assert.notEqual(requests, undefined, `${position} is not stored`);
-    if (requests) assert.equal(await cell.getAttribute('title'), requests);
+    if (requests) assert.equal(title, requests);
   }
 }
 
