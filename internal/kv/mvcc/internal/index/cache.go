@@ -35,7 +35,7 @@ type Cache struct {
 	stored storedCache
 	// gaps has its own limit, maxGapBytes.
 	gaps gapCache
-	// finders belongs to one store, because a finder starts anew for other runs.
+	// Each store has its own pool, because a finder loses its positions if the runs differ.
 	finders sync.Pool
 }
 

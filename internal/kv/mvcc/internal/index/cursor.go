@@ -74,9 +74,10 @@ func (v *View) Cursor(at int64, keys Keys) *Cursor {
 }
 
 // DeletedCursor returns a cursor for at least the keys whose last change is a delete after the
-// compaction revision. Its other entries may be outdated.
+// compaction revision. It omits the oldest runs, so it is valid only for Ascend.
 func (v *View) DeletedCursor() *Cursor {
-	// Nothing before the first of those deletes matters.
+	// A run can hide only the changes of older runs, so those before the first such delete have no
+	// effect on the result.
 	recent := *v
 	for len(recent.Disk.Runs) > 0 && !recent.Disk.Runs[0].MayDeleteAfter(v.Meta.Compacted) {
 		recent.Disk.Runs = recent.Disk.Runs[1:]
