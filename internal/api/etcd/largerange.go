@@ -14,24 +14,65 @@ import (
 	"github.com/kvorum/kvorum/internal/member/request"
 )
 
-// rangePartBytes is how much of a large range's response is encoded before it is written.
-const rangePartBytes = 64 << 10
+const (
+	// rangePartBytes is how much of a large range's response is encoded before it is written.
+	rangePartBytes = 64 << 10
+	// partsKey is a metadata key that marks a Range call whose client accepts several messages.
+	partsKey = "kvorum-range-parts"
+)
+
+// InParts marks a Range call of the JSON gateway as accepting several messages, which merge to the
+// response. Each but the last is a part; see IsPart.
+func InParts(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, partsKey, "1")
+}
+
+// IsPart reports whether further messages follow resp. A part has the header and some pairs. The
+// last message then has the header and the totals.
+func IsPart(resp *pb.RangeResponse) bool { return len(resp.Kvs) > 0 && resp.Count == 0 }
 
 // withLargeRanges returns the context for a Range call. A large response is then encoded and sent
-// while its values are read, as one gRPC message. The JSON gateway is excluded, because it would
-// hold the whole message in this process.
+// while its values are read.
 func withLargeRanges(ctx context.Context, req *pb.RangeRequest) context.Context {
-	if !mvcc.CanScan(req) || !grpcserver.CanRespondInParts(ctx) ||
-		len(metadata.ValueFromIncomingContext(ctx, jsonKey)) > 0 {
+	if !mvcc.CanScan(req) || !grpcserver.CanRespondInParts(ctx) {
 		return ctx
 	}
+	send := sendRange
+	if len(metadata.ValueFromIncomingContext(ctx, partsKey)) > 0 {
+		send = sendParts
+	} else if len(metadata.ValueFromIncomingContext(ctx, jsonKey)) > 0 {
+		return ctx // the gateway would hold the whole message in this process, outside the budget
+	}
 	return request.WithRangeSender(ctx, func(resp *pb.RangeResponse, scan *mvcc.Scan) error {
-		return sendRange(ctx, resp, scan)
+		return send(ctx, resp, scan)
 	})
 }
 
-// sendRange sends resp with the pairs of scan. gRPC sends the size of a message first, so the pairs
-// are visited twice.
+// encodedPart is a RangeResponse that is already encoded.
+type encodedPart []byte
+
+// AppendTo implements grpcserver.Appender.
+func (p encodedPart) AppendTo(b []byte) []byte { return append(b, p...) }
+
+// sendParts sends the pairs of scan ahead of resp, which the handler then returns.
+func sendParts(ctx context.Context, resp *pb.RangeResponse, scan *mvcc.Scan) error {
+	b := appendHeader(nil, resp.Header)
+	headerBytes := len(b)
+	err := scan.Each(ctx, func(kv *mvccpb.KeyValue) (err error) {
+		if b = appendKeyValue(b, kv); len(b) >= rangePartBytes {
+			err = grpcserver.SendAhead(ctx, encodedPart(b))
+			b = b[:headerBytes]
+		}
+		return err
+	})
+	if err != nil || len(b) == headerBytes {
+		return err
+	}
+	return grpcserver.SendAhead(ctx, encodedPart(b))
+}
+
+// sendRange sends resp with the pairs of scan, as one message. gRPC sends the size of a message
+// first, so the pairs are visited twice.
 func sendRange(ctx context.Context, resp *pb.RangeResponse, scan *mvcc.Scan) error {
 	b, tail := appendHeader(nil, resp.Header), appendRangeTotals(nil, resp)
 	size := len(b) + len(tail)

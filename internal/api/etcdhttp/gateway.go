@@ -63,10 +63,11 @@ func newGateway(cfg Config) (http.Handler, error) {
 	mux := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, &boundedMarshaler{
 		Marshaler: jsonMarshaler(), maxBytes: maxJSONBytes(cfg.MaxRequestBytes),
 		clusterVersion: cfg.Member.ClusterVersion,
-	}), runtime.WithErrorHandler(writeError), runtime.WithMetadata(etcd.GatewayMetadata))
+	}), runtime.WithErrorHandler(writeError), runtime.WithMetadata(etcd.GatewayMetadata),
+		runtime.WithForwardResponseRewriter(omitWrittenParts))
 	ctx := context.Background() // the caller owns the connection
 	conn := cfg.Gateway
-	return mux, errors.Join(
+	return withRangeWriter(mux), errors.Join(
 		gw.RegisterKVHandlerClient(ctx, mux, pb.NewKVClient(conn)),
 		gw.RegisterWatchHandlerClient(ctx, mux, pb.NewWatchClient(conn)),
 		gw.RegisterLeaseHandlerClient(ctx, mux, pb.NewLeaseClient(conn)),
@@ -100,11 +101,13 @@ var unmarshalOptions = protojson.UnmarshalOptions{
 	DiscardUnknown: true, RecursionLimit: maxJSONDepth,
 }
 
-// jsonMarshaler encodes JSON as etcd does: it uses the field names of the .proto files and omits
-// zero values.
+// marshalOptions use the field names of the .proto files and omit zero values, as etcd does.
+var marshalOptions = protojson.MarshalOptions{UseProtoNames: true}
+
+// jsonMarshaler encodes and decodes JSON as etcd does.
 func jsonMarshaler() runtime.Marshaler {
 	return &runtime.HTTPBodyMarshaler{Marshaler: &runtime.JSONPb{
-		MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
+		MarshalOptions:   marshalOptions,
 		UnmarshalOptions: unmarshalOptions,
 	}}
 }
@@ -121,7 +124,10 @@ type boundedMarshaler struct {
 // Marshal implements runtime.Marshaler.
 func (m *boundedMarshaler) Marshal(v any) ([]byte, error) {
 	if resp, ok := v.(*pb.RangeResponse); ok && resp.Header != nil && len(resp.Kvs) > 0 {
-		return m.marshalRange(resp)
+		return marshalRange(resp)
+	}
+	if end, ok := v.(rangeEnd); ok {
+		return appendRangeEnd(nil, end.totals), nil
 	}
 	return m.marshalAny(v)
 }

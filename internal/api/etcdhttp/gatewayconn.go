@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
@@ -40,7 +41,13 @@ func (c *gatewayConn) Invoke(
 	if err := c.gate.admitCall(ctx, method, req); err != nil {
 		return err
 	}
-	if err := c.conn.Invoke(etcd.AsJSON(ctx), method, req, resp, opts...); err != nil {
+	var err error
+	if w := rangeWriterOf(ctx); w != nil {
+		err = w.invoke(etcd.AsJSON(ctx), c.conn, req, resp.(*pb.RangeResponse), opts)
+	} else {
+		err = c.conn.Invoke(etcd.AsJSON(ctx), method, req, resp, opts...)
+	}
+	if err != nil {
 		return err
 	}
 	// Exceed the memory budget rather than fail: the member has already admitted this response, and

@@ -3,9 +3,11 @@ package etcdhttp
 import (
 	"bytes"
 	"encoding/base64"
+	"slices"
 	"strconv"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/kvorum/kvorum/internal/util/wire"
 )
@@ -16,18 +18,28 @@ const pairJSONBytes = 112
 
 // marshalRange encodes a response as protojson does, but several times as fast. protojson copies
 // each value four times, and searches its base64 form for characters to escape.
-func (m *boundedMarshaler) marshalRange(resp *pb.RangeResponse) ([]byte, error) {
-	header, err := m.Marshaler.Marshal(resp.Header)
+func marshalRange(resp *pb.RangeResponse) ([]byte, error) {
+	out, err := rangeStart(resp.Header)
 	if err != nil {
 		return nil, err
 	}
-	size := len(header) + pairJSONBytes
-	for _, kv := range resp.Kvs {
+	return appendRangeEnd(appendPairs(out, resp.Kvs), resp), nil
+}
+
+// rangeStart returns what precedes the first pair.
+func rangeStart(h *pb.ResponseHeader) ([]byte, error) {
+	header, err := marshalOptions.Marshal(h)
+	return slices.Concat([]byte(`{"header":`), header, []byte(`,"kvs":[`)), err
+}
+
+// appendPairs appends pairs with commas between them, and leaves space for appendRangeEnd.
+func appendPairs(out []byte, kvs []*mvccpb.KeyValue) []byte {
+	size := pairJSONBytes
+	for _, kv := range kvs {
 		size += base64.StdEncoding.EncodedLen(len(kv.Key)+len(kv.Value)) + pairJSONBytes
 	}
-	out := append(wire.Grow([]byte(`{"header":`), size), header...)
-	out = append(out, `,"kvs":[`...)
-	for _, kv := range resp.Kvs {
+	out = wire.Grow(out, size)
+	for _, kv := range kvs {
 		out = append(out, '{')
 		out = appendBytesField(out, `"key":"`, kv.Key)
 		out = appendNumberField(out, `"create_revision":"`, kv.CreateRevision)
@@ -37,12 +49,17 @@ func (m *boundedMarshaler) marshalRange(resp *pb.RangeResponse) ([]byte, error) 
 		out = appendNumberField(out, `"lease":"`, kv.Lease)
 		out = append(withoutLastComma(out), "},"...)
 	}
-	out = append(withoutLastComma(out), "],"...)
+	return withoutLastComma(out)
+}
+
+// appendRangeEnd appends what follows the last pair.
+func appendRangeEnd(out []byte, resp *pb.RangeResponse) []byte {
+	out = append(out, "],"...)
 	if resp.More {
 		out = append(out, `"more":true,`...)
 	}
 	out = appendNumberField(out, `"count":"`, resp.Count)
-	return append(withoutLastComma(out), '}'), nil
+	return append(withoutLastComma(out), '}')
 }
 
 // appendBytesField appends a field and a comma, unless the value is empty.

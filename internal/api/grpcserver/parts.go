@@ -53,6 +53,16 @@ func RespondInParts(ctx context.Context, sizeBytes int, write func(io.Writer) er
 	return err
 }
 
+// SendAhead sends an additional message before the response to the unary call of ctx, and blocks
+// while the client does not read. The client must expect it: others fail the call.
+func SendAhead(ctx context.Context, m Appender) error {
+	if !CanRespondInParts(ctx) {
+		return errors.New("grpcserver: SendAhead requires the context of a unary call")
+	}
+	SendInBulk(ctx)
+	return (*serverStream)(grpc.ServerTransportStreamFromContext(ctx).(*transportStream)).SendMsg(m)
+}
+
 // partWriter writes one message of a known size.
 type partWriter struct {
 	st   *stream

@@ -2,12 +2,20 @@ package embedded
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"io"
+	"net"
+	"net/http"
 	"runtime/debug"
 	"strings"
 	"testing"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum"
 )
@@ -19,12 +27,35 @@ func TestMemoryBudgetIsValidated(t *testing.T) {
 	}
 }
 
+func rangeThroughGateway(t *testing.T, url string, req *pb.RangeRequest) *pb.RangeResponse {
+	t.Helper()
+	answer, err := http.Post(url+"/v3/kv/range", "", strings.NewReader(protojson.Format(req)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer answer.Body.Close()
+	body, err := io.ReadAll(answer.Body)
+	resp := &pb.RangeResponse{}
+	if err := errors.Join(err, protojson.Unmarshal(body, resp)); err != nil {
+		t.Fatalf("%.200s: %v", body, err)
+	}
+	if got := answer.Header.Get("Content-Type"); got != "application/json" {
+		t.Errorf("the content type is %q", got)
+	}
+	return resp
+}
+
 // TestRangeLargerThanTheBudget reads ranges whose responses exceed the 12 MiB that a member with
 // the smallest budget has for them.
 func TestRangeLargerThanTheBudget(t *testing.T) {
 	const keys = 16
 	ctx, limit := bounded(t), debug.SetMemoryLimit(-1)
-	m, err := kvorum.Open(kvorum.Config{DataDir: t.TempDir(), MemoryBudgetBytes: 64 << 20})
+	clients := listen(t)
+	url := "http://" + clients.Addr().String()
+	m, err := kvorum.Open(kvorum.Config{
+		DataDir: t.TempDir(), MemoryBudgetBytes: 64 << 20,
+		ClientListeners: []net.Listener{clients}, AdvertiseClientURLs: []string{url},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,6 +92,20 @@ func TestRangeLargerThanTheBudget(t *testing.T) {
 		}
 	}
 	check(0, keys-1)
+	for _, req := range []*pb.RangeRequest{
+		{}, {Limit: keys - 1}, {Limit: keys - 3, SortOrder: pb.RangeRequest_DESCEND},
+	} {
+		req.Key, req.RangeEnd = []byte("k"), []byte("l")
+		want, err := clientv3.RetryKVClient(m.Client()).Range(ctx, req, grpc.MaxCallRecvMsgSize(1<<30))
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := rangeThroughGateway(t, url, req)
+		got.Header.ProtoReflect().SetUnknown(want.Header.ProtoReflect().GetUnknown())
+		if !proto.Equal(got, want) {
+			t.Errorf("%v: the gateway returned %d keys of %d", req, len(got.Kvs), got.Count)
+		}
+	}
 	check(0, keys-2, clientv3.WithLimit(keys-1))
 	check(keys-1, 3, clientv3.WithLimit(keys-3),
 		clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend))
