@@ -53,7 +53,7 @@ func newStore(opts Options) *Store {
 	s.pruner = pruner{
 		db: db, indexer: &s.indexer, stager: &s.stager, due: signal(), awaited: signal(),
 	}
-	s.upkeep = upkeep{db: db, metadataChanged: signal(), written: signal()}
+	s.upkeep = upkeep{db: db, metadataChanged: signal(), written: signal(), earlyFlushDue: signal()}
 	s.scrubber = scrubber{db: db, upkeep: &s.upkeep}
 	return s
 }

@@ -23,11 +23,12 @@ const (
 	smallTableBytes = 64 << 10
 )
 
-// upkeep copies the metadata, flushes a quiet store and keeps new tables open.
+// upkeep copies the metadata, flushes a quiet or small store, and keeps new tables open.
 type upkeep struct {
 	db              *database
 	metadataChanged chan struct{} // signaled when the copy of the metadata is outdated
 	written         chan struct{} // signaled after each batch
+	earlyFlushDue   chan struct{} // signaled by countBatch
 	// copyingMetadata serializes CopyMetadata, whose calls share a temporary file.
 	copyingMetadata sync.Mutex
 }
@@ -62,6 +63,9 @@ func (u *upkeep) run() {
 		case <-rested:
 			rested = nil
 			written = u.written
+			continue
+		case <-u.earlyFlushDue:
+			u.flushEarly()
 			continue
 		case <-u.metadataChanged:
 			u.copyChangedMetadata()
@@ -110,14 +114,20 @@ func (u *upkeep) flushInterval() time.Duration {
 		return 0 // the store is closed, so run is about to return
 	}
 	defer u.db.release(g)
+	_, small := countTables(g)
+	return time.Duration(small*small) * time.Second
+}
+
+// countTables returns the number of all tables, and of those below smallTableBytes.
+func countTables(g *generation) (all, small int) {
 	levels, _ := pebbledb.Unwrap(g.db).SSTables() // fails only in a salvage
-	small := 0
 	for _, t := range slices.Concat(levels...) {
+		all++
 		if t.Size < smallTableBytes {
 			small++
 		}
 	}
-	return time.Duration(small*small) * time.Second
+	return all, small
 }
 
 // flushQuietStore starts a flush. A store with few writes would otherwise have them only in the
@@ -128,6 +138,11 @@ func (u *upkeep) flushQuietStore() {
 		return
 	}
 	defer u.db.release(g)
+	u.flushIfSafe(g)
+}
+
+// flushIfSafe starts an optional flush.
+func (u *upkeep) flushIfSafe(g *generation) {
 	// A failed flush stops the member, which could still serve from a full or deleted directory.
 	// If the free space is unknown, only the write of the metadata tests the directory.
 	disk, err := disk.Usage(u.db.opts.FS, u.db.opts.Dir)
