@@ -85,6 +85,10 @@ func TestBatchesEndAtTheFirstError(t *testing.T) {
 
 func TestBatchesEndWhenVisitFails(t *testing.T) {
 	db, _ := unevenHistory(t)
+	meta := db.NewBatch()
+	if err := errors.Join(new(Meta).Write(meta), meta.Commit(), meta.Close()); err != nil {
+		t.Fatal(err)
+	}
 	failure, calls := errors.New("failure"), 0
 	encode := func(b []byte, c Change) []byte { return append(b, c.KV.Key...) }
 	err := EncodeChanges(db.Reader, Values, 4, encode, func([]byte) error {

@@ -72,6 +72,10 @@ func EncodeChanges(
 	from pebbledb.Reader, detail Detail, readers int,
 	encode func([]byte, Change) []byte, visit func([]byte) error,
 ) error {
+	records, err := newPass(from)
+	if err != nil {
+		return err
+	}
 	return InBatches(from, Span{To: math.MaxInt64}, readers, func(span Span, out *Batch) error {
 		var changes changeBuffer
 		add := func(rev Revision, r Record) error {
@@ -84,8 +88,8 @@ func EncodeChanges(
 			return out.EndRecord()
 		}
 		if detail == Values {
-			return Each(from, span.Bounds(), add)
+			return records.each(span, add)
 		}
-		return EachHead(from, span.From, span.To, add)
+		return records.eachHead(span, add)
 	}, visit)
 }

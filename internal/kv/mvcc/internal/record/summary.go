@@ -107,25 +107,27 @@ func LastSummarized(db pebbledb.Reader) (_ Revision, err error) {
 // let it skip; see Record.OmittedBytes. Those revisions and the summaries must not change
 // meanwhile.
 func EachHead(db pebbledb.Reader, from, to int64, visit func(Revision, Record) error) error {
-	summarized, err := LastSummarized(db)
+	return pass{from: db}.eachHead(Span{From: from, To: to}, visit)
+}
+
+// eachHead is like EachHead.
+func (p pass) eachHead(span Span, visit func(Revision, Record) error) error {
+	summarized, err := LastSummarized(p.from)
 	if err != nil {
 		return err
 	}
-	rest := pebbledb.Bounds{
-		Lower: AppendKey(nil, Revision{Main: from}),
-		Upper: AppendKey(nil, Revision{Main: to}),
+	if summarized == (Revision{}) || span.From > summarized.Main {
+		return p.each(span, visit)
 	}
-	if summarized == (Revision{}) || from > summarized.Main {
-		return Each(db, rest, visit)
-	}
-	if err := eachInSummaries(db, from, to, visit); err != nil {
+	if err := eachInSummaries(p.from, span.From, span.To, visit); err != nil {
 		return err
 	}
-	if to <= summarized.Main {
+	if span.To <= summarized.Main {
 		return nil
 	}
+	rest := span.Bounds()
 	rest.Lower = After(summarized).Lower // the last summary may end within a transaction
-	return Each(db, rest, visit)
+	return Each(p.from, rest, visit)
 }
 
 // eachInSummaries calls visit for the summarized records of the main revisions in [from, to).
