@@ -88,7 +88,7 @@ func (s *Server) startOwnTasks(tasks *supervisor.Supervisor) {
 func (s *Server) startDisk(tasks *supervisor.Supervisor) {
 	s.Disk.Start(tasks, space.DiskConfig{
 		Local: s.Local, Store: s.store, Reports: s.Reports, FS: s.cfg.FS,
-		StateDir: s.dir.StatePath, LogDir: s.dir.LogPath,
+		StateDir: s.dir.StatePath(), LogDir: s.dir.LogPath(),
 		SegmentBytes: cmp.Or(s.cfg.Limits.SegmentBytes, replica.DefaultSegmentBytes),
 	})
 }

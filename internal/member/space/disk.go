@@ -44,8 +44,8 @@ type DiskConfig struct {
 	Store   DiskStore
 	Reports *peerrpc.Reports
 	FS      vfs.FS
-	// StateDir and LogDir return the directories of the database and of the Raft log.
-	StateDir, LogDir func() string
+	// StateDir and LogDir are the directories of the database and of the Raft log.
+	StateDir, LogDir string
 	// SegmentBytes is the size of a segment of the Raft log.
 	SegmentBytes int64
 }

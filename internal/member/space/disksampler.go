@@ -100,7 +100,7 @@ func (s *sampler) step() {
 
 // measure returns the disks of the database and of the Raft log, which are often the same.
 func (s *sampler) measure() (state, log disk.Headroom) {
-	state, log = s.measureDir(s.cfg.StateDir()), s.measureDir(s.cfg.LogDir())
+	state, log = s.measureDir(s.cfg.StateDir), s.measureDir(s.cfg.LogDir)
 	isSameDisk := disk.IsSameDisk(state.FreeBytes, log.FreeBytes)
 	if s.hasFailedRecently() {
 		state.FreeBytes = 0
