@@ -34,6 +34,16 @@ func (w *Writer) Usage(key, end []byte) (sum Usage) {
 	return sum
 }
 
+// PrefixUsage is like Usage. It is faster for many keys, and slower for a few on disk.
+func (w *Writer) PrefixUsage(prefix string) (sum Usage) {
+	iv := index.IntervalOf(PrefixRange(prefix))
+	w.fail(w.s.view.ScanLatest(iv, index.ExistingKeys, func(r *index.Scanned) error {
+		sum = sum.Add(Usage{Keys: 1, Bytes: r.SizeBytes() - record.OverheadBytes})
+		return nil
+	}))
+	return sum
+}
+
 // Footprint describes the current revision of a key. It is zero if the key does not exist.
 type Footprint struct {
 	// Bytes is the logical size of the revision.

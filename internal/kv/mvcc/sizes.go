@@ -209,7 +209,7 @@ func (sc *sizeScan) selectRows(estimates []*counter) (map[rowID]*SizeRow, error)
 		ranks.enter(sc.pathOf(e.name)[:e.depth+1]).estimatedBytes = e.weight
 	}
 	keys := index.IntervalOf(PrefixRange(sc.Prefix))
-	err := sc.view.ScanLatest(keys, func(e *index.Scanned) error {
+	err := sc.view.ScanLatest(keys, index.AllKeys, func(e *index.Scanned) error {
 		if e.Dead {
 			return sc.step()
 		}

@@ -60,6 +60,10 @@ func mutate(t *testing.T, s *State, seed uint64) (seen []string) {
 			key := awkwardKey(r)
 			see(w.Get(key))
 			see(w.Exists(key), w.Lease(key), w.Usage(key, awkwardKey(r)))
+			prefix := string(key[:len(key)/2])
+			if got, want := w.PrefixUsage(prefix), w.Usage(PrefixRange(prefix)); got != want {
+				t.Fatalf("prefix %q has the usage %+v, want %+v", prefix, got, want)
+			}
 			switch n := r.IntN(100); {
 			case n == 0:
 				w.NextTxn()
@@ -271,6 +275,41 @@ func TestLongVisitBypassesTheBlockCache(t *testing.T) {
 	if got != want || got.Keys != keys || uses > allUses/2 {
 		t.Errorf("%+v with %d uses of the cache, want %+v with at most half of %d", got, uses, want,
 			allUses)
+	}
+}
+
+func TestPrefixUsageSkipsDeletedKeys(t *testing.T) {
+	const keys = 50_000
+	db := openDBWithoutCompactions(t)
+	s := openState(t, db, Options{IndexBytes: 1 << 20})
+	putKeys(t, s, 0, keys)
+	must(t, db.Flush())
+	db.SetCacheBytes(1 << 30)
+	measure := func() (uses int64) {
+		write(t, s, func(w *Writer) {
+			before := cacheUses(db)
+			got := w.PrefixUsage("key/")
+			uses = cacheUses(db) - before
+			if want := w.Usage(PrefixRange("key/")); got != want {
+				t.Errorf("got %+v, want %+v", got, want)
+			}
+		})
+		return uses
+	}
+	allUses := measure()
+	deleteAllBut := func(kept, end int) {
+		write(t, s, func(w *Writer) {
+			_, _, err := w.DeleteRange(numberedKey(10), numberedKey(end), false)
+			must(t, err)
+			w.NextTxn()
+			w.Put(numberedKey(kept), nil, 0)
+		})
+	}
+	deleteAllBut(keys/4, keys/2)
+	measure()
+	deleteAllBut(keys-1000, keys-10)
+	if uses := measure(); uses > allUses*9/10 {
+		t.Errorf("%d uses of the cache, and %d before the delete", uses, allUses)
 	}
 }
 

@@ -69,7 +69,7 @@ func (t *quotaTable) set(q Quota, w *mvcc.Writer) (Quota, error) {
 		if row.ID == 0 {
 			row.ID = t.highestID() + 1
 		}
-		row.Usage = w.Usage(mvcc.PrefixRange(q.Prefix))
+		row.Usage = w.PrefixUsage(q.Prefix)
 		t.setRows(slices.Insert(slices.Clone(t.rows), i, row))
 		t.trackUsage(w) // the batch may have begun without quotas
 	}
@@ -87,7 +87,7 @@ func (t *quotaTable) usageOf(prefix string, w *mvcc.Writer) mvcc.Usage {
 	if i, found := t.search(prefix); found {
 		return t.rows[i].Usage
 	}
-	return w.Usage(mvcc.PrefixRange(prefix))
+	return w.PrefixUsage(prefix)
 }
 
 func (t *quotaTable) highestID() (id int64) {

@@ -69,7 +69,7 @@ func (r *SalvageResult) deleteLost(g *generation) error {
 		}
 	}
 	for _, row := range g.quotas.rows {
-		row.Usage = w.Usage(mvcc.PrefixRange(row.Prefix))
+		row.Usage = w.PrefixUsage(row.Prefix)
 		g.quotas.markDirty(row)
 	}
 	if err := g.quotas.write(batch); err != nil {

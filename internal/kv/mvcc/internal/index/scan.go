@@ -37,16 +37,27 @@ func set[Key string | []byte](r *Scanned, key Key, main, droppedAt int64, sized 
 	}
 }
 
-// ScanLatest calls visit for the latest revision of the existing and the deleted keys in iv, in
-// order, until it fails. iv must not be a single key.
-func (v *View) ScanLatest(iv Interval, visit func(*Scanned) error) error {
+// ScanLatest calls visit for the latest revision of the selected keys in iv, in order, until it
+// fails. iv must not be a single key.
+func (v *View) ScanLatest(iv Interval, keys Keys, visit func(*Scanned) error) error {
 	c := v.Cursor(v.Meta.Revision, AllKeys)
 	defer c.release()
 	c.bypass(v.Disk.listTables(v.From, v.Disk.sizeBytes()))
 	c.seekTrees(iv.Start)
 	c.seekRuns(iv.Start)
 	var latest Scanned
+	missing := 0
 	for c.pop(&latest) && (iv.Unbounded || string(latest.Key) < iv.End) {
+		if latest.Dead && keys == ExistingKeys {
+			missing++
+			if missing%maxMissingKeys == 0 && len(c.runs) > 0 { // see gap.go
+				end := c.skipEmptyPages(string(latest.Key)+"\x00", iv)
+				c.seekTrees(end)
+				c.seekRuns(end)
+			}
+			continue
+		}
+		missing = 0
 		if err := visit(&latest); err != nil {
 			return err
 		}
