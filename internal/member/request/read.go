@@ -154,7 +154,12 @@ func (r *pendingRead) read(ctx context.Context) (proto.Message, error) {
 	} else {
 		resp, err = p.cfg.Store.ReadTxn(ctx, r.req.(*pb.TxnRequest))
 	}
-	if err := errors.Join(err, access.Validate()); err != nil {
+	// A range that has been sent was validated before its first byte. Any change of a user or a
+	// role during the transfer would now only break a complete response.
+	if r.sent == nil {
+		err = errors.Join(err, access.Validate())
+	}
+	if err != nil {
 		return nil, err
 	}
 	p.local.FillHeader(resp.GetHeader())

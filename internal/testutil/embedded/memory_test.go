@@ -122,3 +122,43 @@ func TestRangeLargerThanTheBudget(t *testing.T) {
 	}
 	check(0, keys-1, clientv3.WithRev(keys+1)) // the index has no sizes for these values
 }
+
+// TestLargeRangeOutlastsRoleChange changes a role while a client has not read most of its response.
+func TestLargeRangeOutlastsRoleChange(t *testing.T) {
+	const keys = 32 // more than the sockets buffer
+	ctx := bounded(t)
+	m, cfg := openSingle(t)
+	check := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	c := m.Client()
+	for i := range keys {
+		check(c.Put(ctx, fmt.Sprint("k", i), strings.Repeat("v", 1<<20)))
+	}
+	check(c.UserAdd(ctx, "root", "secret"))
+	check(c.UserGrantRole(ctx, "root", "root"))
+	check(c.AuthEnable(ctx))
+	login, err := c.Authenticate(ctx, "root", "secret")
+	check(nil, err)
+	post := func(path, body string) *http.Response {
+		req, err := http.NewRequestWithContext(ctx, "POST", cfg.AdvertiseClientURLs[0]+path,
+			strings.NewReader(body))
+		check(nil, err)
+		req.Header.Set("Authorization", login.Token)
+		resp, err := http.DefaultClient.Do(req)
+		if err != nil || resp.StatusCode != http.StatusOK {
+			t.Fatalf("%s: %v, %v", path, resp, err)
+		}
+		return resp
+	}
+	list := post("/v3/kv/range", `{"key":"aw==","range_end":"bA=="}`)
+	defer list.Body.Close()
+	check(nil, post("/v3/auth/role/add", `{"name":"other"}`).Body.Close())
+	body, err := io.ReadAll(list.Body)
+	if err != nil || !bytes.HasSuffix(body, fmt.Appendf(nil, `"count":"%d"}`, keys)) {
+		t.Errorf("%d bytes, %v", len(body), err)
+	}
+}
