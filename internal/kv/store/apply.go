@@ -142,7 +142,7 @@ func (s *Store) applyBatch(g *generation, call *applyCall) error {
 	if err := g.auth.commit(a.auth, a.Commit); err != nil {
 		return s.checkApply(g, err)
 	}
-	s.upkeep.countBatch(g, batch)
+	s.upkeep.countBatch(batch)
 	s.publish(g, a, &reached)
 	return nil
 }

@@ -344,7 +344,7 @@ func TestQuietStoreIsFlushed(t *testing.T) {
 			mustApply(t, s, put("key", "value"))
 			time.Sleep(2 * quietTime)
 		}
-		if n := s.current.monitor.stall.flushes.Load(); n > 20 {
+		if n := s.current.monitor.stall.flushes.Load(); n > freeSmallTables+20 {
 			t.Errorf("a trickle of writes has caused %d flushes", n)
 		}
 	})

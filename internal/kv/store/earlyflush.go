@@ -1,8 +1,6 @@
 package store
 
 import (
-	"sync/atomic"
-
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
@@ -17,27 +15,16 @@ const (
 	earlyFlushBytes = 384 << 10
 	// memTableEntryBytes estimates the overhead of an entry in a memtable.
 	memTableEntryBytes = 48
-	// Each flush adds a table. maxEarlyTables hold a history whose index outweighs the memtables.
-	// More than maxEarlySmallTables would delay the flush of a quiet store; see flushInterval.
-	maxEarlyTables      = 256
-	maxEarlySmallTables = 32
+	// maxEarlyTables ends the early flushes, each of which adds a table. The store is then no longer
+	// small: its key index takes more memory than the memtables.
+	maxEarlyTables = 256
 )
 
-// earlyFlushes is the state of one database.
-type earlyFlushes struct {
-	writtenBytes int         // since the last signal; belongs to the apply goroutine
-	ended        atomic.Bool // Pebble never shrinks its memtables again
-}
-
 // countBatch requests an early flush if one is due after batch, which has been committed.
-func (u *upkeep) countBatch(g *generation, batch pebbledb.Batch) {
-	e := &g.earlyFlushes
-	if e.ended.Load() {
-		return
-	}
-	e.writtenBytes += batch.Len() + batch.Count()*memTableEntryBytes
-	if e.writtenBytes >= earlyFlushBytes {
-		e.writtenBytes = 0
+func (u *upkeep) countBatch(batch pebbledb.Batch) {
+	u.writtenBytes += batch.Len() + batch.Count()*memTableEntryBytes
+	if u.writtenBytes >= earlyFlushBytes {
+		u.writtenBytes = 0
 		wait.Signal(u.earlyFlushDue)
 	}
 }
@@ -49,11 +36,10 @@ func (u *upkeep) flushEarly() {
 		return
 	}
 	defer u.db.release(g)
-	all, small := countTables(g)
-	hasGrown := u.db.fetchMetrics(g).memTableBytes >= int64(u.db.opts.MemTableBytes)
-	if hasGrown || all >= maxEarlyTables || small >= maxEarlySmallTables {
-		g.earlyFlushes.ended.Store(true)
-		return
+	if u.db.fetchMetrics(g).memTableBytes >= int64(u.db.opts.MemTableBytes) {
+		return // Pebble never shrinks its memtables
 	}
-	u.flushIfSafe(g)
+	if all, small := countTables(g); all < maxEarlyTables && small < freeSmallTables {
+		u.flushIfSafe(g)
+	}
 }

@@ -23,7 +23,7 @@ func TestSmallStoreKeepsSmallMemTables(t *testing.T) {
 	}{
 		{"trickle", incompressible, 2000, false, 1 << 20},
 		{"burst", incompressible, 2000, true, largest},
-		{"small tables", repeated, 400, false, largest},
+		{"small tables", repeated, 600, false, largest},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			opts := tolerantOptions(vfs.NewMem())
@@ -43,6 +43,9 @@ func TestSmallStoreKeepsSmallMemTables(t *testing.T) {
 			write()
 			if got := s.fetchMetrics(s.current).memTableBytes; got != c.wantBytes {
 				t.Errorf("%s: the memtable has %d bytes, want %d", c.name, got, c.wantBytes)
+			}
+			if delay := s.upkeep.flushInterval(); delay > 5*time.Minute { // Pebble adds a few tables
+				t.Errorf("%s: the flush of a quiet store is delayed by %v", c.name, delay)
 			}
 			if n := s.current.monitor.stall.flushes.Load(); c.isBurst && n > 12 {
 				t.Errorf("%s: %d flushes, although the memtable cannot shrink", c.name, n)

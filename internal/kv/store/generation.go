@@ -70,7 +70,6 @@ type generation struct {
 	placeholder  bool // db is in memory, because the database could not be opened
 	damage       *damage
 	openedTables map[uint64]bool // by file number; belongs to upkeep.run
-	earlyFlushes earlyFlushes
 }
 
 // tables returns the tables as of the last batch. The caller must not change them.

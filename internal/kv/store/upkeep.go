@@ -19,8 +19,10 @@ const (
 	defaultOpenTables = 1000
 	// quietTime is how long a store must have had no write before it is flushed.
 	quietTime = 5 * time.Second
-	// smallTableBytes is the size below which a table makes such flushes less frequent.
+	// Tables below smallTableBytes make such flushes less frequent, once they are more than
+	// freeSmallTables. Early flushes stop at that number, so they never have this effect.
 	smallTableBytes = 64 << 10
+	freeSmallTables = 64
 )
 
 // upkeep copies the metadata, flushes a quiet or small store, and keeps new tables open.
@@ -29,6 +31,7 @@ type upkeep struct {
 	metadataChanged chan struct{} // signaled when the copy of the metadata is outdated
 	written         chan struct{} // signaled after each batch
 	earlyFlushDue   chan struct{} // signaled by countBatch
+	writtenBytes    int           // since that signal; belongs to the apply goroutine
 	// copyingMetadata serializes CopyMetadata, whose calls share a temporary file.
 	copyingMetadata sync.Mutex
 }
@@ -66,7 +69,6 @@ func (u *upkeep) run() {
 			continue
 		case <-u.earlyFlushDue:
 			u.flushEarly()
-			continue
 		case <-u.metadataChanged:
 			u.copyChangedMetadata()
 		case <-u.db.sstablesChanged:
@@ -74,7 +76,7 @@ func (u *upkeep) run() {
 		case <-u.db.stop:
 			return
 		}
-		// Only copying the metadata and opening tables get here.
+		// The cycle of a quiet store does not get here.
 		select {
 		case <-time.After(upkeepPause):
 		case <-u.db.stop:
@@ -107,7 +109,7 @@ func (u *upkeep) copyMetadataAtClose() {
 
 // flushInterval returns the minimum time between two calls of flushQuietStore. Each adds a
 // small table that only a compaction of the history removes. The interval in seconds is the square
-// of the number of small tables, which limits them to about 500 in a year.
+// of the number of small tables beyond the free ones, which limits them to about 500 in a year.
 func (u *upkeep) flushInterval() time.Duration {
 	g, err := u.db.acquireDatabase()
 	if err != nil {
@@ -115,7 +117,8 @@ func (u *upkeep) flushInterval() time.Duration {
 	}
 	defer u.db.release(g)
 	_, small := countTables(g)
-	return time.Duration(small*small) * time.Second
+	excess := max(small-freeSmallTables, 0)
+	return time.Duration(excess*excess) * time.Second
 }
 
 // countTables returns the number of all tables, and of those below smallTableBytes.
