@@ -48,19 +48,13 @@ func withLargeRanges(ctx context.Context, req *pb.RangeRequest) context.Context 
 	})
 }
 
-// encodedPart is a RangeResponse that is already encoded.
-type encodedPart []byte
-
-// AppendTo implements grpcserver.Appender.
-func (p encodedPart) AppendTo(b []byte) []byte { return append(b, p...) }
-
 // sendParts sends the pairs of scan ahead of resp, which the handler then returns.
 func sendParts(ctx context.Context, resp *pb.RangeResponse, scan *mvcc.Scan) error {
 	b := appendHeader(nil, resp.Header)
 	headerBytes := len(b)
 	err := scan.Each(ctx, func(kv *mvccpb.KeyValue) (err error) {
 		if b = appendKeyValue(b, kv); len(b) >= rangePartBytes {
-			err = grpcserver.SendAhead(ctx, encodedPart(b))
+			err = grpcserver.SendAhead(ctx, b)
 			b = b[:headerBytes]
 		}
 		return err
@@ -68,7 +62,7 @@ func sendParts(ctx context.Context, resp *pb.RangeResponse, scan *mvcc.Scan) err
 	if err != nil || len(b) == headerBytes {
 		return err
 	}
-	return grpcserver.SendAhead(ctx, encodedPart(b))
+	return grpcserver.SendAhead(ctx, b)
 }
 
 // sendRange sends resp with the pairs of scan, as one message. gRPC sends the size of a message

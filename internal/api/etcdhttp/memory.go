@@ -82,7 +82,10 @@ func (m *requestMemory) setReadDeadline(at time.Time) {
 
 // limitWriteTime sets the write deadline for a response of sizeBytes, or clears it if the response
 // is small.
-func (m *requestMemory) limitWriteTime(sizeBytes int64) {
+func (m *requestMemory) limitWriteTime(sizeBytes int64) { m.limitWriteSince(time.Now(), sizeBytes) }
+
+// limitWriteSince is like limitWriteTime, for a response whose first byte was written at began.
+func (m *requestMemory) limitWriteSince(began time.Time, sizeBytes int64) {
 	if m == nil {
 		return
 	}
@@ -91,7 +94,7 @@ func (m *requestMemory) limitWriteTime(sizeBytes int64) {
 	var deadline time.Time
 	large := sizeBytes > budget.SmallBytes/jsonCopies
 	if large {
-		deadline = time.Now().Add(bodyTimeout + time.Duration(sizeBytes/minWriteRate)*time.Second)
+		deadline = began.Add(bodyTimeout + time.Duration(sizeBytes/minWriteRate)*time.Second)
 	}
 	if m.control != nil && (large || m.writeLimited) {
 		_ = m.control.SetWriteDeadline(deadline)

@@ -6,23 +6,33 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"time"
 
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/api/etcd"
+	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 // The generated handlers encode a response as a whole. The member therefore sends a large range in
 // parts, which a rangeWriter writes during the call. The handler only adds the end.
 
+// partCopies estimates the memory for a part as a multiple of its JSON: that, the decoded pairs and
+// the message from which they were decoded.
+const partCopies = 3
+
 // rangeWriter writes the parts of one response.
 type rangeWriter struct {
-	to      http.ResponseWriter
-	buffer  []byte
-	started bool
+	to           http.ResponseWriter
+	buffer       []byte
+	began        time.Time // zero before the first part
+	writtenBytes int64
 }
+
+func (w *rangeWriter) hasBegun() bool { return !w.began.IsZero() }
 
 type rangeWriterKey struct{}
 
@@ -58,7 +68,9 @@ func (w *rangeWriter) invoke(
 	if err == nil {
 		err = w.receive(ctx, stream, resp)
 	}
-	if err != nil && w.started {
+	w.buffer = nil
+	budget.FromContext(ctx).Release() // the end is written without a deadline
+	if err != nil && w.hasBegun() {
 		// The status has been sent, so only a broken connection can tell the client.
 		panic(http.ErrAbortHandler)
 	}
@@ -75,7 +87,7 @@ func (w *rangeWriter) receive(
 		if !etcd.IsPart(resp) {
 			break
 		}
-		if err := w.write(ctx, resp); err != nil {
+		if err := w.write(ctx, stream, resp); err != nil {
 			return err
 		}
 	}
@@ -90,20 +102,37 @@ func (w *rangeWriter) receive(
 	}
 }
 
-func (w *rangeWriter) write(ctx context.Context, part *pb.RangeResponse) (err error) {
-	if w.started {
+func (w *rangeWriter) write(
+	ctx context.Context, stream grpc.ClientStream, part *pb.RangeResponse,
+) error {
+	chargedBytes := cap(w.buffer)
+	if w.hasBegun() {
 		w.buffer = append(w.buffer[:0], ',')
-	} else {
-		if w.buffer, err = rangeStart(part.Header); err != nil {
-			return err
-		}
-		w.to.Header().Set("Content-Type", "application/json")
-		w.started = true
+	} else if err := w.begin(stream, part.Header); err != nil {
+		return err
 	}
 	w.buffer = appendPairs(w.buffer, part.Kvs)
-	memoryOf(ctx).limitWriteTime(int64(len(w.buffer)))
-	_, err = w.to.Write(w.buffer)
+	// The member has admitted the range, and its own reservation ends with its last part. Waiting
+	// for memory here would hold that reservation, for which other ranges may be waiting.
+	budget.FromContext(ctx).Overdraw(partCopies * int64(cap(w.buffer)-chargedBytes))
+	w.writtenBytes += int64(len(w.buffer))
+	memoryOf(ctx).limitWriteSince(w.began, w.writtenBytes)
+	_, err := w.to.Write(w.buffer)
 	return err
+}
+
+// begin sets the headers as the generated handler would, and starts the buffer.
+func (w *rangeWriter) begin(stream grpc.ClientStream, h *pb.ResponseHeader) (err error) {
+	if w.buffer, err = rangeStart(h); err != nil {
+		return err
+	}
+	metadata, _ := stream.Header() // it precedes the part
+	for name, values := range metadata {
+		w.to.Header()[http.CanonicalHeaderKey(runtime.MetadataHeaderPrefix+name)] = values
+	}
+	w.to.Header().Set("Content-Type", "application/json")
+	w.began = time.Now()
+	return nil
 }
 
 // rangeEnd is the rest of a response whose parts have been written.
@@ -111,7 +140,7 @@ type rangeEnd struct{ totals *pb.RangeResponse }
 
 // omitWrittenParts is a runtime.ForwardResponseRewriter.
 func omitWrittenParts(ctx context.Context, resp proto.Message) (any, error) {
-	if w := rangeWriterOf(ctx); w != nil && w.started {
+	if w := rangeWriterOf(ctx); w != nil && w.hasBegun() {
 		return rangeEnd{resp.(*pb.RangeResponse)}, nil
 	}
 	return resp, nil

@@ -30,6 +30,24 @@ func RespondInParts(ctx context.Context, sizeBytes int, write func(io.Writer) er
 	}
 	st := (*stream)(grpc.ServerTransportStreamFromContext(ctx).(*transportStream))
 	st.responded = true
+	return st.sendInParts(sizeBytes, write)
+}
+
+// SendAhead sends an encoded message before the response to the unary call of ctx, and blocks while
+// the client does not read. The client must expect it: others fail the call.
+func SendAhead(ctx context.Context, message []byte) error {
+	if !CanRespondInParts(ctx) {
+		return errors.New("grpcserver: SendAhead requires the context of a unary call")
+	}
+	st := (*stream)(grpc.ServerTransportStreamFromContext(ctx).(*transportStream))
+	return st.sendInParts(len(message), func(w io.Writer) error {
+		_, err := w.Write(message)
+		return err
+	})
+}
+
+// sendInParts sends one message, of which it holds no copy while it waits for the client.
+func (st *stream) sendInParts(sizeBytes int, write func(io.Writer) error) error {
 	w := &partWriter{st: st, left: messagePrefix + sizeBytes}
 	_, err := w.Write(binary.BigEndian.AppendUint32([]byte{0}, uint32(sizeBytes)))
 	if err == nil {
@@ -51,16 +69,6 @@ func RespondInParts(ctx context.Context, sizeBytes int, write func(io.Writer) er
 		c.reset(st.id, code)
 	}
 	return err
-}
-
-// SendAhead sends an additional message before the response to the unary call of ctx, and blocks
-// while the client does not read. The client must expect it: others fail the call.
-func SendAhead(ctx context.Context, m Appender) error {
-	if !CanRespondInParts(ctx) {
-		return errors.New("grpcserver: SendAhead requires the context of a unary call")
-	}
-	SendInBulk(ctx)
-	return (*serverStream)(grpc.ServerTransportStreamFromContext(ctx).(*transportStream)).SendMsg(m)
 }
 
 // partWriter writes one message of a known size.
