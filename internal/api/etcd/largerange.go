@@ -53,7 +53,8 @@ func sendParts(ctx context.Context, resp *pb.RangeResponse, scan *mvcc.Scan) err
 	b := appendHeader(nil, resp.Header)
 	headerBytes := len(b)
 	err := scan.Each(ctx, func(kv *mvccpb.KeyValue) (err error) {
-		if b = appendKeyValue(b, kv); len(b) >= rangePartBytes {
+		b = appendKeyValue(b, kv)
+		if len(b) >= rangePartBytes {
 			err = grpcserver.SendAhead(ctx, b)
 			b = b[:headerBytes]
 		}
@@ -82,7 +83,8 @@ func sendRange(ctx context.Context, resp *pb.RangeResponse, scan *mvcc.Scan) err
 	}
 	return grpcserver.RespondInParts(ctx, size, func(w io.Writer) error {
 		err := scan.Each(ctx, func(kv *mvccpb.KeyValue) (err error) {
-			if b = appendKeyValue(b, kv); len(b) >= rangePartBytes {
+			b = appendKeyValue(b, kv)
+			if len(b) >= rangePartBytes {
 				_, err = w.Write(b)
 				b = b[:0]
 			}

@@ -52,7 +52,7 @@
 //
 //	pruner.run           deletes compacted revisions; woken by a compaction
 //	indexer.run          writes key summaries and the disk index; woken when either is due
-//	upkeep.run           copies the metadata and starts optional flushes; only with Options.OnDamage
+//	upkeep.run           copies the metadata and starts flushes; only with Options.OnDamage
 //	pruner.compactFiles  runs one compaction of Pebble, as does pruner.reclaimWaste
 //
 // Close stops them and waits. With Options.Deterministic, the first three are not started, and

@@ -15,8 +15,8 @@ const (
 	earlyFlushBytes = 384 << 10
 	// memTableEntryBytes estimates the overhead of an entry in a memtable.
 	memTableEntryBytes = 48
-	// maxEarlyTables ends the early flushes, each of which adds a table. The store is then no longer
-	// small: its key index takes more memory than the memtables.
+	// maxEarlyTables ends the early flushes, each of which adds a table. The store is then no
+	// longer small: its key index takes more memory than the memtables.
 	maxEarlyTables = 256
 )
 

@@ -44,7 +44,8 @@ func TestSmallStoreKeepsSmallMemTables(t *testing.T) {
 			if got := s.fetchMetrics(s.current).memTableBytes; got != c.wantBytes {
 				t.Errorf("%s: the memtable has %d bytes, want %d", c.name, got, c.wantBytes)
 			}
-			if delay := s.upkeep.flushInterval(); delay > 5*time.Minute { // Pebble adds a few tables
+			// Pebble's own flushes add a few small tables.
+			if delay := s.upkeep.flushInterval(); delay > 5*time.Minute {
 				t.Errorf("%s: the flush of a quiet store is delayed by %v", c.name, delay)
 			}
 			if n := s.current.monitor.stall.flushes.Load(); c.isBurst && n > 12 {

@@ -96,7 +96,8 @@ func TestRangeLargerThanTheBudget(t *testing.T) {
 		{}, {Limit: keys - 1}, {Limit: keys - 3, SortOrder: pb.RangeRequest_DESCEND},
 	} {
 		req.Key, req.RangeEnd = []byte("k"), []byte("l")
-		want, err := clientv3.RetryKVClient(m.Client()).Range(ctx, req, grpc.MaxCallRecvMsgSize(1<<30))
+		kv := clientv3.RetryKVClient(m.Client())
+		want, err := kv.Range(ctx, req, grpc.MaxCallRecvMsgSize(1<<30))
 		if err != nil {
 			t.Fatal(err)
 		}
