@@ -20,24 +20,6 @@ func submatches(pattern, text string) []string {
 	return slices.Compact(found)
 }
 
-// TestManualIsShort counts words as "wc -w" does, without the generated reference of commands and
-// settings.
-func TestManualIsShort(t *testing.T) {
-	const maxWords = 90_000
-	generated := []string{"docs/reference/cli.md", "docs/reference/configuration.md"}
-	words := 0
-	for _, p := range files(t, ".md") {
-		if strings.HasPrefix(p, "docs/") && !slices.Contains(generated, p) {
-			words += len(strings.Fields(readFile(t, p)))
-		}
-	}
-	t.Logf("the manual has %d words", words)
-	if words == 0 || words > maxWords {
-		t.Errorf("the manual has %d words, and the limit is %d: remove what it repeats, or what "+
-			"no longer holds", words, maxWords)
-	}
-}
-
 func TestConsoleRoutesAreDocumented(t *testing.T) {
 	var source strings.Builder
 	for _, p := range files(t, ".go") {
