@@ -16,7 +16,7 @@ CYCLES ?= 200
 KILLS ?= 100
 CUTS ?= 0s,3s,4s,12s
 # The latest release, as it is named in testdata/releases.
-PREVIOUS = 0.7.0
+PREVIOUS = 0.8.0
 # The packages and, in the larger ones, the tests in which most goroutines share state.
 RACE_QUICK_PACKAGES = ./replica ./replica/transport ./client ./client/session ./internal/kv/watch \
 	./internal/api/grpcserver ./internal/member/admission ./internal/util/budget

@@ -1,10 +1,10 @@
 # A three-member test cluster on one machine:
-#   make images PLATFORMS=linux/amd64 && docker load -i dist/images/kvorum-0.8.0-amd64.tar
+#   make images PLATFORMS=linux/amd64 && docker load -i dist/images/kvorum-0.9.0-amd64.tar
 #   docker compose -f deploy/container/compose.yaml up
 # Then, on the host: kvorum status --endpoints 127.0.0.1:2379,127.0.0.1:22379,127.0.0.1:32379
 # The cluster has no authentication, so its ports are published only on the loopback interface.
 x-member: &member
-  image: localhost/kvorum:0.8.0
+  image: localhost/kvorum:0.9.0
   pull_policy: never
   restart: on-failure
   stop_grace_period: 5s

@@ -8,7 +8,7 @@ etcd:
   image:
     registry: registry.example.com
     repository: kvorum/etcd
-    tag: 3.7.5-kvorum.0.8.0
+    tag: 3.7.5-kvorum.0.9.0
   # The default probes and hooks run scripts that exist only in Bitnami's image.
   customLivenessProbe:
     httpGet: {path: /livez, port: client}

@@ -1,6 +1,6 @@
 # Three members with etcd-style configuration files, published on host ports 2001, 2002 and 2003.
 x-kvorum: &kvorum
-  image: localhost/kvorum:0.8.0 # from "make images"
+  image: localhost/kvorum:0.9.0 # from "make images"
   pull_policy: never
 x-member: &member
   <<: *kvorum

@@ -9,7 +9,7 @@ import (
 	"github.com/kvorum/kvorum/test/harness"
 )
 
-var previousFlag = flag.String("previous", "0.7.0", "`release` from which rolling-upgrade starts")
+var previousFlag = flag.String("previous", "0.8.0", "`release` from which rolling-upgrade starts")
 
 // scenario is a cluster and a fault.
 type scenario struct {

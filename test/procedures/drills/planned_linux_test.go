@@ -16,7 +16,7 @@ import (
 )
 
 // previousRelease is the release from which rollingUpgrade starts.
-const previousRelease = "0.7.0"
+const previousRelease = "0.8.0"
 
 // maintenance follows maintenance.md.
 func maintenance(d *drill) {

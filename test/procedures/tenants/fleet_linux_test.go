@@ -25,7 +25,7 @@ import (
 var (
 	fleetSize = flag.Int("tenants", 0, "number of logical clusters in TestFleet (0: skip it)")
 	apiServer = flag.String("kube-apiserver", "", "program that runs on two of those clusters")
-	release   = flag.String("release", "0.7.0", "release from which TestFleet upgrades")
+	release   = flag.String("release", "0.8.0", "release from which TestFleet upgrades")
 )
 
 // fleet is a root of three voters and two learners, whose tenants are all under load.

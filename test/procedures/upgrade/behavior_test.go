@@ -23,20 +23,13 @@ type change struct {
 	notice string
 }
 
-const lastRelease = "0.7.0"
+const lastRelease = "0.8.0"
 
 // TestBehavior compares the current source with the last release.
 func TestBehavior(t *testing.T) {
 	t.Parallel()
 	compare(t, repolint.NewestRelease, harness.Release(t, lastRelease), harness.Program(t, "kvorum"),
-		[]change{
-			{`snapshot save db$`, `^exit 0$`, "`snapshot save` without a quorum or with logical"},
-			{
-				`^(member down: hashkv|no quorum: (member list|alarm list|put k v|get k))$`,
-				`^exit 1$`, "`4` (unavailable, or outcome unknown)",
-			},
-			{`/metrics$`, `^etcd_server_stream_failures_`, "`etcd_server_stream_failures_total`"},
-		})
+		[]change{})
 }
 
 func TestSharedProcessMetricsAndRootOnlyStatus(t *testing.T) {

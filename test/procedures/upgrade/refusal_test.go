@@ -10,7 +10,7 @@ import (
 	"github.com/kvorum/kvorum/test/harness"
 )
 
-// TestRefusalLeavesTheReleaseWorking upgrades a member whose settings the last release accepts and
+// TestRefusalLeavesTheReleaseWorking upgrades a member whose settings release 0.7.0 accepts and
 // the current source rejects. The check must report that first, and the data must stay unchanged.
 func TestRefusalLeavesTheReleaseWorking(t *testing.T) {
 	t.Parallel()
@@ -21,7 +21,7 @@ func TestRefusalLeavesTheReleaseWorking(t *testing.T) {
 		{"--auto-compaction-mode=revision", "--auto-compaction-retention=1h"},
 	} {
 		t.Run(flags[0], func(t *testing.T) {
-			s := newSingle(t, lastRelease)
+			s := newSingle(t, "0.7.0")
 			s.Start(s.member)
 			s.client("put", "k", "good")
 			s.Stop(s.member)

@@ -20,7 +20,7 @@ const acksBetween = 50
 const levelMetric = "kvorum_feature_level"
 
 // releasedLevels has the releases that support a rolling upgrade, with their highest feature level.
-var releasedLevels = map[string]float64{"0.6.0": 4, lastRelease: 5}
+var releasedLevels = map[string]float64{"0.6.0": 4, "0.7.0": 5, lastRelease: 5}
 
 var must = harness.Must
 
