@@ -136,6 +136,9 @@ func (c *inlineCall) end(resp proto.Message, err error) (proto.Message, error) {
 	if err != nil {
 		resp, err = nil, Status(err)
 	}
+	if read, ok := resp.(*pb.RangeResponse); ok {
+		reportRevisionRead(c.ctx, c.member.Watches, c.req.(*pb.RangeRequest), read)
+	}
 	if c.observed {
 		c.options.Observer.CallEnded(c.method, c.began, err)
 	}

@@ -12,11 +12,16 @@ import (
 // kv implements the etcdserverpb.KV service.
 type kv struct {
 	pb.UnimplementedKVServer
-	member KeyService
+	member  KeyService
+	watches WatchService
 }
 
 func (s *kv) Range(ctx context.Context, req *pb.RangeRequest) (*pb.RangeResponse, error) {
-	return respond(s.member.Range(withLargeRanges(ctx, req), req))
+	resp, err := s.member.Range(withLargeRanges(ctx, req), req)
+	if err == nil {
+		reportRevisionRead(ctx, s.watches, req, resp)
+	}
+	return respond(resp, err)
 }
 
 func (s *kv) RangeStream(

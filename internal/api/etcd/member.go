@@ -79,6 +79,7 @@ type KeyService interface {
 // WatchService is implemented by keys.Watches.
 type WatchService interface {
 	NewWatch(context.Context) *watch.Stream
+	RevisionRead(connection any, key []byte, revision int64)
 	WatchProgressInterval() time.Duration
 }
 

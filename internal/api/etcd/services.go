@@ -28,7 +28,7 @@ type Services struct{ health *health.Server }
 // Register registers etcd's services, the health service and reflection for m. Reflection is
 // omitted if r cannot list its services.
 func Register(r grpc.ServiceRegistrar, m *Member) *Services {
-	pb.RegisterKVServer(r, &kv{member: m.Keys})
+	pb.RegisterKVServer(r, &kv{member: m.Keys, watches: m.Watches})
 	pb.RegisterWatchServer(r, &watchServer{member: m})
 	pb.RegisterLeaseServer(statusRegistrar{r}, &leaseServer{LeaseService: m.Leases, member: m})
 	v3lockpb.RegisterLockServer(r, &lockServer{member: m})

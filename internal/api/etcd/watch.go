@@ -40,9 +40,10 @@ func (s *watchServer) Watch(
 	defer w.Close()
 	ctx := stream.Context()
 	w.OnlyEncodes = len(metadata.ValueFromIncomingContext(ctx, jsonKey)) == 0
+	w.Connection = connectionOf(ctx)
 	failed := make(chan error, 1)
-	early := earlyProgress{requested: make(chan struct{}, 1)}
-	go s.runReceive(stream, w, &early, failed)
+	early := newEarlyProgress(ctx)
+	go s.runReceive(stream, w, early, failed)
 	interval := s.member.Watches.WatchProgressInterval()
 	// Add jitter so that streams opened together do not send progress notifications together.
 	notices := time.NewTicker(interval + rand.N(interval/10+1))

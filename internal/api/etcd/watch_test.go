@@ -43,6 +43,9 @@ func (m *fakeMember) watchHub() *watch.Hub {
 
 func (m *fakeMember) NewWatch(context.Context) *watch.Stream { return m.watchHub().NewStream() }
 func (m *fakeMember) WatchProgressInterval() time.Duration   { return time.Minute }
+func (m *fakeMember) RevisionRead(connection any, key []byte, revision int64) {
+	m.watchHub().RevisionRead(connection, key, revision)
+}
 func (m *fakeMember) Header(rev int64) *pb.ResponseHeader {
 	return &pb.ResponseHeader{Revision: rev}
 }

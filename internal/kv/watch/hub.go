@@ -49,7 +49,7 @@ type Options struct {
 	// HistoryReads limits the streams that read events from the store or encode a large response,
 	// at the same time; see slot. The default is no limit.
 	HistoryReads int
-	// NoEarlyProgress turns Stream.NotifyAdvance off.
+	// NoEarlyProgress turns Stream.NotifyAdvance and Hub.RevisionRead off.
 	NoEarlyProgress bool
 }
 
@@ -119,6 +119,10 @@ type Hub struct {
 	ranges       intervals
 	// awaitingAdvance holds the streams to wake at the next revision, whatever keys it changes.
 	awaitingAdvance map[*Stream]struct{}
+	// revisionReaders holds the watchers that RevisionRead notifies. hasRevisionReaders spares
+	// reads the mutex while there are none. It is written with mu held.
+	revisionReaders    map[revisionReader]*watcher
+	hasRevisionReaders atomic.Bool
 }
 
 // NewHub returns a hub that starts at the current revision of source.
@@ -126,6 +130,7 @@ func NewHub(source Source, opts Options) *Hub {
 	h := &Hub{
 		opts: opts.withDefaults(), source: source, single: make(map[string]*group),
 		revision: source.Revision(), awaitingAdvance: make(map[*Stream]struct{}),
+		revisionReaders: make(map[revisionReader]*watcher),
 	}
 	h.history.source, h.history.maxBytes = source, h.opts.RingBytes
 	h.reading = make(chan struct{}, h.opts.HistoryReads)
@@ -253,6 +258,7 @@ func (h *Hub) forget(w *watcher) {
 		slots.Release()
 	}
 	if !w.singleKey {
+		h.stopFollowingReads(w)
 		h.ranges.remove(w)
 		return
 	}

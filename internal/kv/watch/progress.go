@@ -10,6 +10,14 @@ func (s *Stream) Progress() {
 	h := s.hub
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	for _, w := range s.watchers {
+		h.followReads(w)
+	}
+	s.progressLocked()
+}
+
+func (s *Stream) progressLocked() {
+	h := s.hub
 	if s.closed || len(s.watchers) == 0 {
 		return
 	}
@@ -43,7 +51,7 @@ func (s *Stream) NotifyProgress() {
 	s.enqueueProgress(quiet)
 }
 
-// NotifyAdvance queues a progress notification for each watcher that accepts early ones, if the
+// NotifyAdvance queues a progress notification for each watcher that requested them, if the
 // revision has advanced since the last call of NotifyAdvance or Progress. It returns the number of
 // watchers that it examined, by which the caller must limit its rate of calls.
 //
@@ -66,18 +74,13 @@ func (s *Stream) NotifyAdvance() int {
 	s.progressRevision = h.revision
 	var ids []int64
 	for id, w := range s.watchers {
-		if w.acceptsEarlyProgress() && w.start <= h.revision && !h.hasDeliveredNewest(w) {
+		if w.notify && w.start <= h.revision && !h.hasDeliveredNewest(w) {
 			ids = append(ids, id)
 		}
 	}
 	s.enqueueProgress(ids)
 	return len(s.watchers)
 }
-
-// acceptsEarlyProgress selects Kubernetes' watchers, which always request previous values, and
-// excludes those of go.etcd.io/etcd/cache, which never do. That package discards a notification
-// that is only one revision ahead, so an early one can stall its reads until the next write.
-func (w *watcher) acceptsEarlyProgress() bool { return w.notify && w.prevAfter != noPrev }
 
 // hasDeliveredNewest reports whether w has received the newest event, which makes a notification
 // redundant. The caller holds the hub's mutex.

@@ -24,6 +24,9 @@ type Stream struct {
 	OnlyEncodes bool
 	// Slots, if not nil, limits the watchers. Set it before the first Create.
 	Slots budget.Slots
+	// Connection, if not nil, is a comparable value that identifies the client's connection to
+	// Hub.RevisionRead. Set it before the first Create.
+	Connection any
 
 	hub *Hub
 	// permit, if not nil, returns an error for a watcher that must not be created. It is called

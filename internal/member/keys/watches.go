@@ -19,7 +19,7 @@ type WatchSettings struct {
 	// WatchProgressInterval is the interval of progress notifications for watchers that request
 	// them.
 	WatchProgressInterval time.Duration
-	// NoEarlyProgress turns off the notifications that follow a watch stream's progress request.
+	// NoEarlyProgress turns off the notifications that a watch stream has not requested.
 	NoEarlyProgress bool
 }
 
@@ -61,6 +61,11 @@ func (w *Watches) NewWatch(ctx context.Context) *watch.Stream {
 	})
 	stream.Slots = w.Admission.Watchers(auth.CallerFrom(ctx).Client)
 	return stream
+}
+
+// RevisionRead calls watch.Hub.RevisionRead.
+func (w *Watches) RevisionRead(connection any, key []byte, revision int64) {
+	w.Hub.RevisionRead(connection, key, revision)
 }
 
 // WatchProgressInterval returns the interval of progress notifications for watchers that request

@@ -835,9 +835,8 @@ var table = []Flag{
 		NoEffect: "Kvorum always uses its own gRPC server"},
 	{
 		Name: "watch-early-progress", Kind: Bool, Group: Own, Default: "true", NoEtcdVariable: true,
-		Help: "After a watch stream requests progress, briefly notify its watchers that set " +
-			"progress_notify and prev_kv of each new revision; this speeds up Kubernetes' " +
-			"consistent reads",
+		Help: "Once a watch stream has requested progress, notify it of new revisions without " +
+			"waiting for its next request; this speeds up Kubernetes' consistent reads",
 		Embeddable: true,
 	},
 	{

@@ -87,6 +87,7 @@ func (x *watcher) follow() {
 		x.next = m.drawRevision()
 	}
 	x.m, x.incarnation, x.stream, x.part = m, m.incarnation, m.hub.NewStream(), 0
+	x.stream.Connection = x
 	x.stream.Create(watch.Spec{
 		Key: []byte(lowestKey), End: []byte(highestKey), Start: x.next, PrevKV: w.rng.IntN(2) == 0,
 		Fragment: w.rng.IntN(2) == 0, Notify: true, NoDelete: x.skipsDeletes(),
@@ -145,6 +146,8 @@ func (x *watcher) pump() {
 			x.leave()
 			return
 		}
+	case 3:
+		x.m.hub.RevisionRead(x, []byte(lowestKey), x.next)
 	}
 	x.stream.NotifyAdvance()
 	most := 1 + w.rng.IntN(4)
