@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"fmt"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -18,6 +19,10 @@ func (m *Member) Committed(first Index, mostBytes uint64) ([]*raftpb.Entry, erro
 	if first > applied {
 		return nil, nil
 	}
+	// An archive with entries that the member has lost would conflict with its later history.
+	if err := m.SyncLog(); err != nil {
+		return nil, err
+	}
 	entries, err := m.log.Entries(uint64(first), uint64(applied)+1, mostBytes)
 	if err != nil {
 		return nil, fmt.Errorf("failed to read Raft log from index %d: %w", first, err)
@@ -32,4 +37,13 @@ func (m *Member) Applied() Index { return m.driver.Position().Index }
 func (m *Member) KeepLog(first Index) { m.driver.KeepLog(first) }
 
 // View opens a snapshot of the current state. The caller must close it.
-func (m *Member) View() (group.View, error) { return m.cfg.StateMachine.View() }
+func (m *Member) View() (group.View, error) {
+	view, err := m.cfg.StateMachine.View()
+	if err != nil {
+		return nil, err
+	}
+	if err := m.SyncLog(); err != nil { // as in Committed
+		return nil, errors.Join(err, view.Close())
+	}
+	return view, nil
+}

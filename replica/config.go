@@ -72,6 +72,14 @@ type Config struct {
 	// AwaitSpace is raftlog.Options.AwaitSpace. Close waits until it returns.
 	AwaitSpace func(cause error) (mustRetry bool)
 
+	// UnsafeNoSync acknowledges commands without syncing the log while this member is the only one
+	// of its group. They survive the end of the process, but a crash of the machine can lose the
+	// newest. Everything is synced before another member is added.
+	//
+	// The state machine must call Member.SyncLog before it makes applied entries durable.
+	// Otherwise, it can be ahead of the log after such a crash, and Open fails.
+	UnsafeNoSync bool
+
 	// Witness returns the store that holds the record of a witness in the group's configuration;
 	// see the package documentation. It is called before every call on the store, from any
 	// goroutine, and possibly shortly after Close. If it is nil or fails, the witness is reported

@@ -27,6 +27,8 @@ type Member struct {
 	cfg    Config
 	log    *raftlog.Log
 	driver *driver.Member
+	// unsynced wraps log for the driver. It is nil without Config.UnsafeNoSync.
+	unsynced *unsyncedLog
 
 	witness     *witnessIO
 	historyFile backgroundFile
@@ -133,7 +135,9 @@ func openLog(cfg Config) (*raftlog.Log, error) {
 		OnSync:           cfg.ObserveSync,
 		OnWrite:          cfg.ObserveWrite,
 	}
-	if disk.IsPlain(cfg.FS) {
+	// A direct write waits for the disk even without a sync.
+	startsUnsynced := cfg.UnsafeNoSync && isOnlyMember(cfg.StateMachine.Position().Config, cfg.ID)
+	if disk.IsPlain(cfg.FS) && !startsUnsynced {
 		opts.OpenWriter = openDirect
 	}
 	exists, err := raftlog.Exists(cfg.FS, cfg.Dir)
@@ -177,8 +181,16 @@ func newMember(cfg Config, log *raftlog.Log) (*Member, error) {
 	}
 	limits.WaitTicks = max(limits.WaitTicks, 0)
 	var err error
+	var driverLog driver.Log = log
+	if cfg.UnsafeNoSync {
+		m.unsynced, err = newUnsyncedLog(m)
+		if err != nil {
+			return nil, err
+		}
+		driverLog = m.unsynced
+	}
 	m.driver, err = driver.New(driver.Config{
-		ID: cfg.ID, Log: log, StateMachine: cfg.StateMachine,
+		ID: cfg.ID, Log: driverLog, StateMachine: cfg.StateMachine,
 		Env:           environment{cfg.Transport, m},
 		Alone:         (*driver.Alone)(cfg.Alone),
 		ElectionTicks: cfg.ElectionTicks, HeartbeatTicks: cfg.HeartbeatTicks,

@@ -48,6 +48,7 @@ func (s *Server) observers() []func() []health.Observation {
 		s.observeProcess,
 		s.observeUnconfirmed,
 		s.observeIgnoredPeers,
+		s.observeUnsynced,
 		s.Auth.Audit.Observe,
 		s.Monitor.Inspector.ObserveResources,
 		s.Space.Observe,

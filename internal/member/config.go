@@ -91,6 +91,8 @@ type Config struct {
 	// Use it after a permanent loss of quorum. It takes effect only on the first start with it; see
 	// forcenewcluster.go.
 	ForceNewCluster bool
+	// UnsafeNoSync is replica.Config.UnsafeNoSync. Logical clusters do not inherit it.
+	UnsafeNoSync bool
 	// FollowsEtcd is set if the member starts in an etcd cluster. A feature must then set
 	// Extensions.OpenEngine.
 	FollowsEtcd bool

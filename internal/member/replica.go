@@ -7,6 +7,8 @@ import (
 	"net"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/member/snapshotrate"
 	"github.com/kvorum/kvorum/internal/raft/engine"
@@ -83,9 +85,9 @@ func (s *Server) openReplica(
 		ID: s.Local.ID(), Cluster: s.Local.ClusterID(), FS: s.cfg.FS, Dir: s.dir.LogPath(),
 		Create: create, Alone: alone,
 		StateMachine: state, Transport: t, ObserveSync: s.observeSync(),
-		ObserveWrite: s.observeWrite(), ObserveAppend: s.Leases.Lessor.Appended,
+		ObserveWrite: s.observeWrite(), ObserveAppend: s.observeAppend,
 		TickInterval: s.cfg.TickInterval, ElectionTicks: s.cfg.ElectionTicks, HeartbeatTicks: 1,
-		Limits: limits, Logger: s.cfg.Logger,
+		Limits: limits, Logger: s.cfg.Logger, UnsafeNoSync: s.cfg.UnsafeNoSync,
 		RenameSegments: s.renamesSegments,
 		AwaitSpace:     s.awaitLogSpace,
 		Pipelining:     func() bool { return s.Local.FeatureLevel() >= level.Pipelining },
@@ -108,6 +110,31 @@ const stallTimeouts = 3
 // stallTicks returns replica.Config.StallTicks.
 func (s *Server) stallTicks() int {
 	return max(int(health.StallLimit/s.cfg.TickInterval), stallTimeouts*s.cfg.ElectionTicks)
+}
+
+// observeAppend implements replica.Config.ObserveAppend.
+func (s *Server) observeAppend(entries []*raftpb.Entry) {
+	s.Leases.Lessor.Appended(entries)
+	if s.cfg.UnsafeNoSync && len(entries) > 0 {
+		s.Disk.Wrote() // no sync may follow to report the write
+	}
+}
+
+// syncLog implements store.Options.SyncLog.
+func (s *Server) syncLog() error {
+	r := s.Local.Replica()
+	if r == nil { // nothing has been appended yet, or the member follows etcd and syncs
+		return nil
+	}
+	return r.SyncLog()
+}
+
+// observeUnsynced reports that --unsafe-no-fsync is in effect.
+func (s *Server) observeUnsynced() []health.Observation {
+	if r := s.Local.Replica(); r == nil || !r.SkipsSyncs() {
+		return nil
+	}
+	return []health.Observation{{Code: health.NoFsync}}
 }
 
 // observeWrite returns the callback for sampled Raft log writes, or nil if there is no Observer.

@@ -29,6 +29,7 @@ func (s *Server) openStore(have datadir.Identity, damage *integrity.Notifier) (e
 		return raftlog.LastTruncated(s.cfg.FS, s.dir.LogPath())
 	}
 	opts.OnDamage = damage.Notify
+	opts.SyncLog = s.syncLog
 	if s.cfg.DecideCorrupt != nil {
 		// A member may run without a database only on a Raft log of its own.
 		needsDatabase := s.cfg.FollowsEtcd || s.cfg.ForceNewCluster ||

@@ -90,3 +90,32 @@ func TestTruncatedRecordIsInvalid(t *testing.T) {
 		}
 	}
 }
+
+// unsyncableFile is a file whose first sync fails.
+type unsyncableFile struct {
+	vfs.File
+	failed bool
+}
+
+func (f *unsyncableFile) SyncData() error {
+	if f.failed {
+		return nil // as on Linux, although the data is lost
+	}
+	f.failed = true
+	return errTestIO
+}
+
+func TestFailedSyncWrittenBreaksTheLog(t *testing.T) {
+	for _, withSync := range []bool{false, true} {
+		l := mustCreate(t, testOptions(vfs.NewMem()), Snapshot{})
+		mustAppend(t, l, Batch{Entries: testEntries(1, 2, 1)})
+		l.current().file = &unsyncableFile{File: l.current().file}
+		if err := l.SyncWritten(); !errors.Is(err, errTestIO) {
+			t.Errorf("SyncWritten returned %v", err)
+		}
+		err := l.Append(Batch{Entries: testEntries(2, 3, 1), Sync: withSync})
+		if !errors.Is(err, ErrBroken) {
+			t.Errorf("the next append, with Sync=%t, returned %v", withSync, err)
+		}
+	}
+}

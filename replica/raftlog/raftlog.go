@@ -3,6 +3,7 @@ package raftlog
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -61,6 +62,9 @@ type Log struct {
 	pending  []change // of the Append in progress, in the order of their records
 	free     []string // names of files available for recycling, at most maxFreeSegments
 	prealloc preallocator
+
+	syncMu  sync.Mutex            // held during a sync of a segment; taken after filesMu
+	syncErr atomic.Pointer[error] // see failedSync
 
 	// filesMu prevents segment handles from being closed or renamed during a read.
 	// Lock order: filesMu, then viewMu.

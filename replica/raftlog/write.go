@@ -118,7 +118,7 @@ func (l *Log) flush(mustSync bool) error {
 		return err
 	}
 	if !mustSync || l.isDurable() {
-		return nil
+		return l.failedSync()
 	}
 	return l.sync()
 }
@@ -161,13 +161,49 @@ func (l *Log) sync() error {
 		// The call is deferred, so that a failed sync is reported too.
 		defer func() { l.opts.OnSync(l.opts.Now().Sub(start)) }()
 	}
-	if err := s.file.SyncData(); err != nil {
-		return fmt.Errorf("sync %s (%d bytes): %w", s.path, s.usedBytes, err)
+	if err := l.syncFile(s); err != nil {
+		return err
 	}
 	l.syncedTo = s.usedBytes
 	l.marked = false
 	l.viewMu.Lock()
 	l.stats.Syncs++
 	l.viewMu.Unlock()
+	return nil
+}
+
+// SyncWritten makes the batches of all completed appends durable, including those without Sync.
+// It may be called concurrently with any method. After an error, all further appends fail.
+func (l *Log) SyncWritten() error {
+	l.filesMu.RLock()
+	defer l.filesMu.RUnlock()
+	l.viewMu.RLock()
+	s := l.current() // earlier segments are always durable
+	l.viewMu.RUnlock()
+	if s.file == nil {
+		return l.failedSync() // Close has synced the segment
+	}
+	return l.syncFile(s)
+}
+
+// syncFile syncs a segment, unless an earlier sync has failed (invariant R6).
+func (l *Log) syncFile(s *segment) error {
+	// The kernel reports a failed write to only one of two concurrent syncs.
+	l.syncMu.Lock()
+	defer l.syncMu.Unlock()
+	if err := l.failedSync(); err != nil {
+		return err
+	}
+	if err := s.file.SyncData(); err != nil {
+		l.syncErr.Store(new(fmt.Errorf("sync %s: %w", s.path, err)))
+	}
+	return l.failedSync()
+}
+
+// failedSync returns the error of the sync that has failed, if any.
+func (l *Log) failedSync() error {
+	if err := l.syncErr.Load(); err != nil {
+		return *err
+	}
 	return nil
 }

@@ -654,3 +654,10 @@ func TestFindingOfIgnoredPeers(t *testing.T) {
 	})()
 	f.shows(f.restartWith(1, nil), health.PeersIgnored)
 }
+
+func TestFindingOfNoFsync(t *testing.T) {
+	testrun.RequireFull(t)
+	f := startTuned(t, 1, nil)
+	f.restartWith(1, func(_ int, cfg *node.Config) { cfg.Server.UnsafeNoSync = true })()
+	f.shows(f.restartWith(1, nil), health.NoFsync)
+}

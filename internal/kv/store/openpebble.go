@@ -54,7 +54,7 @@ func (o Options) openPebble(name string, mode openMode, monitor *diskMonitor) (p
 	if o.Now != nil && !o.Deterministic {
 		files = monitor.io.watch(files, o.Now)
 	}
-	guard := &dirSyncGuard{FS: &tableFS{files, o.Now}, logger: pebbleLogger{o}}
+	guard := &dirSyncGuard{FS: &tableFS{files, o.Now, o.SyncLog}, logger: pebbleLogger{o}}
 	// While Pebble opens the database, it returns a failed sync of the directory as an error. Only
 	// afterward must the guard treat every such failure as fatal.
 	defer guard.open.Store(true)

@@ -81,6 +81,9 @@ type Options struct {
 	// OnCorruptOpen, if set, is called if Open finds corruption, with the last known configuration,
 	// which may be empty. If it returns nil, Open succeeds, and Failure returns the cause.
 	OnCorruptOpen func(cause error, last group.Configuration) error
+	// SyncLog, if set, is called before an SSTable is created. It must make the entries that have
+	// been applied durable in the Raft log, which must not end before the database (invariant R3).
+	SyncLog func() error
 	// LogTruncated, if set, returns the last entry that the Raft log has dropped. Open calls it
 	// only to tell a torn write from corruption.
 	LogTruncated func() group.Index

@@ -25,7 +25,8 @@ const (
 // must be a pointer.
 type tableFS struct {
 	vfs.FS
-	now func() time.Time
+	now     func() time.Time
+	syncLog func() error // Options.SyncLog
 }
 
 // Unwrap implements vfs.FS.
@@ -33,6 +34,12 @@ func (fs *tableFS) Unwrap() vfs.FS { return fs.FS }
 
 // Create implements vfs.FS.
 func (fs *tableFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	if fs.syncLog != nil && isTableFile(name) {
+		// A flush creates its tables after its memtables have become immutable.
+		if err := fs.syncLog(); err != nil {
+			return nil, err
+		}
+	}
 	f, err := fs.FS.Create(name, category)
 	if err != nil || !isTableFile(name) {
 		return f, err

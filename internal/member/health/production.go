@@ -119,7 +119,7 @@ var checklist = []row{
 // unfinished lists the warnings of a healthy cluster that fail the checklist.
 var unfinished = []Code{
 	SettingsDiffer, AuditMissing, BackupDisabled, Rehearsal, MixedVersions, Migrating, TLSInvalid,
-	DiskFull, TLSIncomplete, CRLDeferred,
+	DiskFull, TLSIncomplete, CRLDeferred, NoFsync,
 }
 
 // Review is a member's check of its own configuration. It is exchanged as JSON.

@@ -71,6 +71,7 @@ const (
 	WitnessSetting   Code = "witness_setting"
 	SettingsDiffer   Code = "settings_differ"
 	PeersIgnored     Code = "configured_peers_ignored"
+	NoFsync          Code = "fsync_disabled"
 	MixedVersions    Code = "mixed_versions"
 	Migrating        Code = "migration_in_progress"
 )
@@ -621,6 +622,12 @@ var table = []row{
 			"be separate clusters that grant the same locks",
 		remedy: "a member with data keeps its own cluster: keep one, and join the other members " +
 			"to it without their data, or remove them from the configuration",
+	},
+	{
+		code: NoFsync, severity: Warning, scope: ScopeMember,
+		message: "{member} does not sync writes to disk, so a crash of its machine can lose " +
+			"acknowledged ones",
+		remedy: "unless this is a test, restart the member without --unsafe-no-fsync",
 	},
 	{
 		code: CertificateExpiring, severity: Warning, scope: ScopeMachine, effects: private,

@@ -543,7 +543,11 @@ var table = []Flag{
 	},
 	{
 		Name: "unsafe-no-fsync", Kind: Bool, Group: Unsafe, Default: "false",
-		Help: "Do not sync writes to disk", NoEffect: "Kvorum always syncs",
+		Help: "For tests: do not sync writes to disk while this is the only member. A crash of " +
+			"the machine can then lose the latest writes, but a killed process loses nothing. " +
+			"Clusters of several members and logical clusters always sync",
+		field:      func(c *node.Config) any { return &c.Server.UnsafeNoSync },
+		Embeddable: true,
 	},
 
 	{

@@ -52,7 +52,7 @@ var meanings = map[meaning]string{
 		share-process-metrics reserve-quotas`,
 	rootOnly: `wal-dir auth-token enable-pprof listen-metrics-urls *distributed-tracing*
 		socket-reuse-* strict-reconfig-check max-learners leader-priority remove-dead-*
-		autopilot-replace-interval`,
+		autopilot-replace-interval unsafe-no-fsync`,
 	founding: `initial-cluster* initial-snapshot initial-root-password discover* bootstrap-expect
 		join* auto-join learner statefulset* force-new-cluster autopilot-marker etcd-version
 		strict-auth raise-cluster-version`,
