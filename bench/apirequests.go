@@ -8,8 +8,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"slices"
+	"os"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -22,11 +23,12 @@ const (
 	apiConfigMaps             = 10
 	// apiWarmUp is the length of a first run, which is discarded.
 	apiWarmUp = 2 * time.Second
-	// plainName is Kvorum without early progress notifications.
-	plainName = "kvorum without early progress"
+	// apiReadRatio is the target for consistent reads, as a fraction of etcd's time.
+	apiReadRatio = 0.15
 
-	apiListMetric, apiCreateMetric = "consistent list, p50, ms", "create, p50, ms"
-	apiGetMetric, apiEventMetric   = "get, p50, ms", "write to watch event, p50, ms"
+	apiListMetric, apiCreateMetric      = "consistent list, p50, ms", "create, p50, ms"
+	apiGetMetric, apiEventMetric        = "consistent get, p50, ms", "write to watch event, p50, ms"
+	apiListTailMetric, apiGetTailMetric = "consistent list, p90, ms", "consistent get, p90, ms"
 )
 
 // apiRun is one system's result of one run.
@@ -42,16 +44,14 @@ var apiMetrics = []struct {
 	atMost float64
 	of     func(*apiRun) float64
 }{
-	{apiListMetric, 0.2, func(r *apiRun) float64 { return millis(percentile(r.lists, 50)) }},
+	{apiListMetric, apiReadRatio, func(r *apiRun) float64 { return millisAt(r.lists, 50) }},
+	{apiListTailMetric, apiReadRatio, func(r *apiRun) float64 { return millisAt(r.lists, 90) }},
+	{apiGetMetric, apiReadRatio, func(r *apiRun) float64 { return millisAt(r.gets, 50) }},
+	{apiGetTailMetric, apiReadRatio, func(r *apiRun) float64 { return millisAt(r.gets, 90) }},
+	{apiCreateMetric, 1, func(r *apiRun) float64 { return millisAt(r.creates, 50) }},
+	{apiEventMetric, 1, func(r *apiRun) float64 { return millisAt(r.events, 50) }},
 	{
-		"consistent list, p90, ms", 0.2,
-		func(r *apiRun) float64 { return millis(percentile(r.lists, 90)) },
-	},
-	{apiGetMetric, 1, func(r *apiRun) float64 { return millis(percentile(r.gets, 50)) }},
-	{apiCreateMetric, 1, func(r *apiRun) float64 { return millis(percentile(r.creates, 50)) }},
-	{apiEventMetric, 1, func(r *apiRun) float64 { return millis(percentile(r.events, 50)) }},
-	{
-		"CPU of the members, % of a core", 1,
+		"CPU of the members, % of a core", 0.7,
 		func(r *apiRun) float64 { return r.busy.percent(r.busy.members) },
 	},
 	{
@@ -59,6 +59,10 @@ var apiMetrics = []struct {
 		func(r *apiRun) float64 { return r.busy.percent(r.busy.api) },
 	},
 	{"idle CPU of both, % of a core", 1.05, func(r *apiRun) float64 { return r.idle.total() }},
+}
+
+func millisAt(latencies []time.Duration, percent int) float64 {
+	return millis(percentile(latencies, percent))
 }
 
 // apiLines converts runs, each with the results by system, to lines.
@@ -74,49 +78,50 @@ func apiLines(title string, runs []map[string]*apiRun) (lines []line) {
 			Condition: title, Metric: m.name, Format: "%.1f", AtMost: m.atMost, Values: values,
 		})
 	}
-	if runs[0][plainName] == nil {
-		return lines
-	}
-	var busy, idle []float64
-	for _, run := range runs {
-		with, without := run[kvorumName], run[plainName]
-		busy = append(busy, 100*with.busy.total()/without.busy.total())
-		idle = append(idle, 100*with.idle.total()/without.idle.total())
-	}
-	const metric = "CPU of both, % of that without early progress"
-	return append(lines,
-		lineAlone(title, metric, 105, busy...), lineAlone(title, "idle "+metric, 105, idle...))
+	return lines
 }
 
-// withPlainKvorum returns the subjects, and Kvorum without early progress notifications.
-func (s *session) withPlainKvorum() []subject {
-	subjects := slices.Clone(s.subjects)
-	if plain := s.tools.subject; !s.self && slices.Contains(s.systems, kvorumName) {
-		plain.name = plainName
-		plain.system.Extra = append(slices.Clip(plain.system.Extra), "--watch-early-progress=false")
-		subjects = append(subjects, plain)
+// startAPILoads starts a cluster and an API server for each system. With local, the API server has
+// one endpoint. The caller must call stop in any case.
+func (s *session) startAPILoads(
+	ctx context.Context, local bool,
+) (loads []*apiLoad, stop func(), err error) {
+	version := output(ctx, "", os.Getenv(apiServerVariable), "--version")
+	s.measured.Facts.APIServer = strings.TrimPrefix(version, "Kubernetes v")
+	beds, err := s.startForKubernetes(ctx, s.subjects)
+	if err != nil {
+		return nil, func() {}, err
 	}
-	return subjects
+	// The API servers start together, so that their periodic work falls into the same runs.
+	errs := make([]error, len(s.subjects))
+	var starting sync.WaitGroup
+	for i, sub := range s.subjects {
+		l := &apiLoad{name: sub.name, bed: beds[sub.name]}
+		loads = append(loads, l)
+		starting.Go(func() { errs[i] = l.start(ctx, local) })
+	}
+	starting.Wait()
+	return loads, func() {
+		for _, l := range loads {
+			l.stop()
+		}
+		beds.stop()
+	}, errors.Join(errs...)
 }
 
 // measureAPIRequests reads a quiet resource while another is written.
-func (s *session) measureAPIRequests(ctx context.Context, title string, subjects []subject) error {
-	beds, err := s.startForKubernetes(ctx, subjects)
+func (s *session) measureAPIRequests(ctx context.Context, title string) error {
+	loads, stop, err := s.startAPILoads(ctx, title == apiLocalTitle)
+	defer stop()
 	if err != nil {
 		return err
 	}
-	defer beds.stop()
-	// The API servers start together, so that their periodic work falls into the same runs.
-	loads, errs := make([]*apiLoad, len(subjects)), make([]error, len(subjects))
-	var starting sync.WaitGroup
-	for i, sub := range subjects {
-		loads[i] = &apiLoad{name: sub.name, bed: beds[sub.name]}
-		defer loads[i].stop()
-		starting.Go(func() { errs[i] = loads[i].start(ctx, title == apiLocalTitle) })
-	}
-	starting.Wait()
-	if err := errors.Join(errs...); err != nil {
-		return err
+	ctx, endWatches := context.WithCancel(ctx)
+	defer endWatches()
+	for _, l := range loads {
+		if err := l.prepareRequests(ctx); err != nil {
+			return fmt.Errorf("%s: %w", l.name, err)
+		}
 	}
 	if _, err := alternate(ctx, loads, apiWarmUp); err != nil {
 		return err
@@ -133,7 +138,7 @@ func (s *session) measureAPIRequests(ctx context.Context, title string, subjects
 			return err
 		}
 		for _, l := range apiLines(title, runs[n:n+1]) {
-			for _, sub := range subjects {
+			for _, sub := range s.subjects {
 				if value := l.value(sub.name, false); value != "" {
 					s.progress.step("%s: %s: %s: %s", title, sub.name, l.Metric, value)
 				}
@@ -143,23 +148,30 @@ func (s *session) measureAPIRequests(ctx context.Context, title string, subjects
 	return s.record(apiLines(title, runs)...)
 }
 
-// alternate loads each system for d in total, one second at a time. The speed of a virtual machine
-// varies more between longer turns than the systems differ.
+// alternate returns the results of a run of length d, by system.
 func alternate(ctx context.Context, loads []*apiLoad, d time.Duration) (map[string]*apiRun, error) {
 	run := map[string]*apiRun{}
 	for _, l := range loads {
 		run[l.name] = new(apiRun)
 	}
+	return run, eachSecond(loads, d, func(l *apiLoad, seed uint64) error {
+		return l.sendForASecond(ctx, seed, run[l.name])
+	})
+}
+
+// eachSecond loads each system for d in total, one second at a time. The speed of a virtual machine
+// varies more between longer turns than the systems differ.
+func eachSecond(loads []*apiLoad, d time.Duration, send func(_ *apiLoad, seed uint64) error) error {
 	for n := range max(1, int(d.Seconds())) {
 		seed := rand.Uint64()
 		for i := range loads {
 			l := loads[(i+n)%len(loads)]
-			if err := l.sendForASecond(ctx, seed, run[l.name]); err != nil {
-				return nil, fmt.Errorf("%s: %w", l.name, err)
+			if err := send(l, seed); err != nil {
+				return fmt.Errorf("%s: %w", l.name, err)
 			}
 		}
 	}
-	return run, nil
+	return nil
 }
 
 // measureIdle measures all systems at the same time.
@@ -180,14 +192,13 @@ type apiLoad struct {
 	name   string
 	bed    *testbed
 	server *apiServer
-	// secrets is the watch of the Secrets, which endWatch cancels.
+	// secrets is the watch of the Secrets after prepareRequests, which endWatch cancels.
 	secrets  *json.Decoder
 	endWatch context.CancelFunc
 }
 
 // start starts the API server on all members, or on one. The caller must call stop in any case.
 func (l *apiLoad) start(ctx context.Context, local bool) error {
-	ctx, l.endWatch = context.WithCancel(ctx)
 	endpoints, err := l.bed.leaderFirst(ctx)
 	if err != nil {
 		return err
@@ -195,9 +206,13 @@ func (l *apiLoad) start(ctx context.Context, local bool) error {
 	if local {
 		endpoints = endpoints[1:2] // most API servers are next to a follower
 	}
-	if l.server, err = l.bed.startAPIServer(ctx, endpoints); err != nil {
-		return err
-	}
+	l.server, err = l.bed.startAPIServer(ctx, endpoints)
+	return err
+}
+
+// prepareRequests creates the ConfigMaps, and watches the Secrets until ctx is canceled.
+func (l *apiLoad) prepareRequests(ctx context.Context) (err error) {
+	ctx, l.endWatch = context.WithCancel(ctx)
 	for i := range apiConfigMaps {
 		err = errors.Join(err, l.server.create(ctx, "configmaps", fmt.Sprint("map-", i), ""))
 	}
@@ -211,7 +226,7 @@ func (l *apiLoad) start(ctx context.Context, local bool) error {
 }
 
 func (l *apiLoad) stop() {
-	if l.endWatch(); l.server != nil {
+	if l.server != nil {
 		l.server.stop()
 	}
 }

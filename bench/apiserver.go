@@ -33,7 +33,7 @@ func apiStartupMetric(pods int) string { return fmt.Sprintf("startup with %d pod
 // measureAPIServer records what the users of Kubernetes wait for.
 func measureAPIServer(ctx context.Context, s *session) error {
 	for _, title := range []string{apiLocalTitle, apiAllTitle} {
-		if err := s.measureAPIRequests(ctx, title, s.withPlainKvorum()); err != nil {
+		if err := s.measureAPIRequests(ctx, title); err != nil {
 			return err
 		}
 	}
@@ -45,6 +45,11 @@ func measureAPIServer(ctx context.Context, s *session) error {
 	if err := s.compareAPIFailover(ctx, beds); err != nil {
 		return err
 	}
+	return s.compareAPIStartup(ctx, beds)
+}
+
+// compareAPIStartup fills each cluster with copies of the pod that compareAPIFailover has left.
+func (s *session) compareAPIStartup(ctx context.Context, beds testbeds) error {
 	pods := s.scaled(apiPods)
 	for name, b := range beds {
 		s.progress.step("%s: writing %d pods", name, pods)
@@ -62,8 +67,7 @@ func measureAPIServer(ctx context.Context, s *session) error {
 
 // compareAPIFailover runs two API servers on each cluster. It leaves the pod apiPodName(0) behind.
 func (s *session) compareAPIFailover(ctx context.Context, beds testbeds) error {
-	const spec = `,"spec":{"containers":[{"name":"app","image":"app","args":[%q]}]}`
-	servers, pod := map[string][]*apiServer{}, fmt.Sprintf(spec, podArguments())
+	servers, pod := map[string][]*apiServer{}, `,"spec":`+podSpec("1")
 	for name, b := range beds {
 		for range 2 {
 			a, err := b.startAPIServer(ctx, b.Endpoints())
@@ -156,13 +160,15 @@ func checkReadAfterWrite(ctx context.Context, writer, reader *apiServer) (lists 
 
 func apiPodName(n int) string { return fmt.Sprintf("pod-%07d", n) }
 
-// podArguments returns text that brings a pod to about 4 KiB.
-func podArguments() string {
-	var b strings.Builder
-	for n := 0; b.Len() < 3300; n++ {
-		fmt.Fprintf(&b, "--checkout-service-setting-%d=%x ", n, rand.Uint32())
+// podSpec returns the spec of a pod of about 4 KiB, which depends only on the version of its image.
+func podSpec(version string) string {
+	random := rand.New(rand.NewPCG(1, 0))
+	var arguments strings.Builder
+	for n := 0; arguments.Len() < 3300; n++ {
+		fmt.Fprintf(&arguments, "--checkout-service-setting-%d=%x ", n, random.Uint32())
 	}
-	return b.String()
+	return fmt.Sprintf(`{"containers":[{"name":"app","image":"app:%s","args":[%q]}]}`, version,
+		arguments.String())
 }
 
 // copyFirstPod stores copies of the first pod, until there are that many pods.

@@ -5,9 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kvorum/kvorum/bench/search"
@@ -20,6 +18,9 @@ const headlineCommand = "headline"
 // Names of the headline parts, besides latencyName.
 const (
 	apiServerName   = "apiserver"
+	verbsName       = "verbs"
+	controllersName = "controllers"
+	noFsyncName     = "nofsync"
 	toolPutName     = "put"
 	compactionsName = "compactions"
 	listsName       = "lists"
@@ -28,6 +29,14 @@ const (
 	manyKeysName    = "manykeys"
 	manyCoresName   = "manycores"
 	undoName        = "undo"
+)
+
+// The descriptions of the parts that productionCommand has too.
+const (
+	apiServerHelp   = "requests, failover and startup of a Kubernetes API server"
+	verbsHelp       = "each verb of the Kubernetes API"
+	controllersHelp = "a rollout and a namespace's deletion under the controller manager"
+	noFsyncHelp     = "puts with --unsafe-no-fsync, as in tests"
 )
 
 const (
@@ -40,7 +49,10 @@ func headlineParts() (all []part) {
 	add := func(name, help string, measure func(context.Context, *session) error) {
 		all = append(all, part{name: name, help: help, measure: measure})
 	}
-	add(apiServerName, "requests and failover through a Kubernetes API server", measureAPIHeadline)
+	add(apiServerName, apiServerHelp, measureAPIServer)
+	add(verbsName, verbsHelp, measureAPIVerbs)
+	add(controllersName, controllersHelp, measureControllers)
+	add(noFsyncName, noFsyncHelp, measureNoFsync)
 	add(toolPutName, "etcd's benchmark tool with 1000 clients", measureToolPut)
 	add(latencyName, "puts with a round trip of 30 ms", measureLatency)
 	add(compactionsName, "the Kubernetes mix across three compactions", compactions(3))
@@ -82,6 +94,8 @@ func parseHeadline(args []string, stderr io.Writer) (o productionOptions, err er
 	}
 	listFlag(flags, &o.parts, "only", "", "comma-separated `parts` to run", partOf(headlineParts()))
 	flags.BoolVar(&o.quick, "quick", false, "check the parts with small sizes, and write nothing")
+	flags.BoolVar(&o.checkClaims, "check", false,
+		"run the parts of the README's claims, write nothing, and fail if a claim does not hold")
 	flags.BoolVar(&o.discard, "new-table", false, "discard the stored results")
 	flags.DurationVar(&o.patience, "patience", o.patience, patienceHelp)
 	flags.StringVar(&o.parent, "dir", "", dirHelp)
@@ -91,6 +105,17 @@ func parseHeadline(args []string, stderr io.Writer) (o productionOptions, err er
 	if flags.NArg() > 0 {
 		fmt.Fprintf(stderr, "bench: unexpected argument %q\n", flags.Arg(0))
 		return o, errUsage
+	}
+	if o.checkClaims && (o.parts != nil || o.quick || o.discard) {
+		fmt.Fprintln(stderr, "bench: --check selects its own parts: omit --only, --quick and "+
+			"--new-table")
+		return o, errUsage
+	}
+	if o.checkClaims {
+		o.parts = slices.DeleteFunc(headlineParts(), func(p part) bool {
+			return !slices.ContainsFunc(claims, func(c claim) bool { return c.part == p.name })
+		})
+		return o, nil
 	}
 	if o.parts == nil {
 		o.parts = headlineParts()
@@ -113,21 +138,6 @@ func runHeadline(ctx context.Context, args []string, stdout, stderr io.Writer) e
 		return err
 	}
 	return runSession(ctx, options, stdout, stderr)
-}
-
-// measureAPIHeadline is the part of measureAPIServer that the pages show.
-func measureAPIHeadline(ctx context.Context, s *session) error {
-	version := output(ctx, "", os.Getenv(apiServerVariable), "--version")
-	s.measured.Facts.APIServer = strings.TrimPrefix(version, "Kubernetes v")
-	if err := s.measureAPIRequests(ctx, apiAllTitle, s.subjects); err != nil {
-		return err
-	}
-	beds, err := s.startForKubernetes(ctx, s.subjects)
-	if err != nil {
-		return err
-	}
-	defer beds.stop()
-	return s.compareAPIFailover(ctx, beds)
 }
 
 // measureUncached repeats one of the worst rows of the search.

@@ -128,14 +128,27 @@ func (a *apiServer) create(ctx context.Context, resource, name, fields string) e
 	return err
 }
 
-// send returns the body of a successful response.
+// The media types of requests.
+const (
+	jsonType       = "application/json"
+	mergePatchType = "application/merge-patch+json"
+	applyPatchType = "application/apply-patch+yaml"
+)
+
+// send returns the body of a successful response to a request in JSON.
 func (a *apiServer) send(ctx context.Context, method, path, body string) (io.ReadCloser, error) {
+	return a.sendAs(ctx, method, path, jsonType, body)
+}
+
+func (a *apiServer) sendAs(
+	ctx context.Context, method, path, mediaType, body string,
+) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, method, a.url+path, strings.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
 	req.Header.Set("Authorization", "Bearer "+a.token)
-	req.Header.Set("Content-Type", "application/json")
+	req.Header.Set("Content-Type", mediaType)
 	resp, err := a.client.Do(req)
 	if err != nil {
 		return nil, err

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 )
 
@@ -12,28 +11,6 @@ const (
 	performancePage = "docs/concepts/performance.md"
 	proseColumns    = 100
 )
-
-// claim is a bullet of the README's introduction.
-type claim struct {
-	part, metric string
-	text         func(line) string
-}
-
-var claims = []claim{
-	{toolPutName, rateMetric, func(l line) string {
-		ratios := l.ratiosOfRuns()
-		return fmt.Sprintf("**%.1f to %.1f times as many durable puts** a second, in %d runs of "+
-			"etcd's own benchmark.", slices.Min(ratios), slices.Max(ratios), len(ratios))
-	}},
-	{apiServerName, apiListMetric, func(l line) string {
-		return fmt.Sprintf("**%s ms instead of %s ms** for a small consistent list in Kubernetes.",
-			l.value(kvorumName, false), l.value(etcdName, false))
-	}},
-	{undoName, undoToTime + ", s", func(l line) string {
-		return fmt.Sprintf("**%s s to undo** a change of 1,000 keys among a million, on one "+
-			"member.", l.value(kvorumName, false))
-	}},
-}
 
 // ratiosOfRuns divides each of Kvorum's runs by the run of etcd that alternated with it.
 func (l line) ratiosOfRuns() (ratios []float64) {
@@ -60,18 +37,6 @@ func (r results) headlineSections() []section {
 		{"README.md", marksNamed("claims"), r.claims()},
 		{performancePage, marksNamed("summary"), r.sources(lines) + r.table(lines)},
 	}
-}
-
-// claims renders the bullets of the README's introduction.
-func (r results) claims() (text string) {
-	for _, c := range claims {
-		for _, l := range r.Lines {
-			if l.Part == c.part && l.Metric == c.metric {
-				text += wrap("- "+c.text(l), "  ")
-			}
-		}
-	}
-	return text
 }
 
 // setup describes the measurements of a commit in full.

@@ -34,7 +34,10 @@ func parts() (all []part) {
 	add := func(name, help string, measure func(context.Context, *session) error) {
 		all = append(all, part{name, help, measure, isOptional})
 	}
-	add(apiServerName, "requests through a real Kubernetes API server", measureAPIServer)
+	add(apiServerName, apiServerHelp, measureAPIServer)
+	add(verbsName, verbsHelp, measureAPIVerbs)
+	add(controllersName, controllersHelp, measureControllers)
+	add(noFsyncName, noFsyncHelp, measureNoFsync)
 	add(latencyName, "the latency matrix", measureLatency)
 	add("objects", "memory: "+objectsFootprint.title, objectsFootprint.measure)
 	add(lightName, "memory: "+lightFootprint.title, lightFootprint.measure)
@@ -99,7 +102,7 @@ type productionOptions struct {
 	mixRates              []int
 	steady, patience      time.Duration
 	quick, write, discard bool
-	self                  bool
+	self, checkClaims     bool
 	mixes, firstSeed      int
 	parent                string
 	// file is where the results are published, or empty.
@@ -364,6 +367,9 @@ func runSession(ctx context.Context, o productionOptions, stdout, stderr io.Writ
 		fmt.Fprintln(stdout, "- **With --self, \"Kvorum\" is a second etcd. Ignore the targets.**")
 	}
 	_, printErr := io.WriteString(stdout, s.measured.full())
+	if s.checkClaims {
+		err = errors.Join(err, s.measured.checkClaims())
+	}
 	return errors.Join(err, printErr, s.save())
 }
 

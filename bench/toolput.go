@@ -43,7 +43,7 @@ func measureToolPut(ctx context.Context, s *session) error {
 		}
 	}
 	return s.compareRuns(ctx, toolPutFactor*s.runs, []line{
-		{Condition: toolPutTitle, Metric: rateMetric, Format: "%.0f"},
+		{Condition: toolPutTitle, Metric: rateMetric, Format: "%.0f", AtLeast: 2},
 		{Condition: toolPutTitle, Metric: p99Metric, Format: "%.0f"},
 	}, func(sub subject) ([]float64, error) {
 		report, err := beds[sub.name].runToolPut(ctx, tool, total)
