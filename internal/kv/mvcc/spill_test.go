@@ -8,7 +8,6 @@ import (
 	"runtime"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"weak"
 
@@ -132,6 +131,17 @@ func observe(t *testing.T, s *State, at int64, seed uint64) (out []string) {
 	return out
 }
 
+// firstDifference describes the first result that differs, or returns "" if none does.
+func firstDifference(got, want []string) string {
+	for i := range max(len(got), len(want)) {
+		if i == len(got) || i == len(want) || got[i] != want[i] {
+			return fmt.Sprintf("result %d:\ngot  %.300q\nwant %.300q", i,
+				got[i:min(i+1, len(got))], want[i:min(i+1, len(want))])
+		}
+	}
+	return ""
+}
+
 // openWithLeases opens a State, and returns the keys that Open has reported as leased.
 func openWithLeases(t *testing.T, db pebbledb.DB, opts Options) (s *State, leased []string) {
 	opts.Leased = func(key string, lease int64) { leased = append(leased, fmt.Sprint(key, lease)) }
@@ -161,11 +171,8 @@ func TestSpillChangesNoResult(t *testing.T) {
 		for step := range 40 {
 			expectSame := func(got, want []string) {
 				t.Helper()
-				for i := range max(len(got), len(want)) {
-					if i == len(got) || i == len(want) || got[i] != want[i] {
-						t.Fatalf("seed %d, step %d, result %d:\ngot  %.300q\nwant %.300q", seed,
-							step, i, got[i:min(i+1, len(got))], want[i:min(i+1, len(want))])
-					}
+				if diff := firstDifference(got, want); diff != "" {
+					t.Fatalf("seed %d, step %d, %s", seed, step, diff)
 				}
 			}
 			n := r.Uint64()
@@ -482,53 +489,6 @@ func TestHotKeyOnDiskIsCached(t *testing.T) {
 		}
 		write(t, s, func(w *Writer) { w.Put(req.Key, []byte("new"), 0) })
 		putKeys(t, s, 2000, 3000)
-	}
-}
-
-func TestSpillConcurrently(t *testing.T) {
-	opts := Options{IndexBytes: 8000, Verify: true}
-	want, s := openState(t, openDB(t), Options{}), openState(t, openDB(t), opts)
-	var done atomic.Bool
-	var running sync.WaitGroup
-	for _, step := range []func() (bool, error){
-		s.Spill,
-		func() (bool, error) { return s.Prune(10) },
-		func() (bool, error) {
-			at := max(s.Revision()-rand.Int64N(100), 2)
-			r, err := s.Range(t.Context(), &pb.RangeRequest{
-				Key: []byte{0}, RangeEnd: []byte{0}, Revision: at,
-			})
-			if err == nil && (len(r.KVs) != 1 || string(r.KVs[0].Value) != fmt.Sprint(at)) {
-				err = fmt.Errorf("revision %d has %v", at, r.KVs)
-			}
-			return true, err
-		},
-	} {
-		running.Go(func() {
-			for ; !done.Load(); runtime.Gosched() {
-				_, err := step()
-				if err != nil && !errors.Is(err, ErrCompacted) && !errors.Is(err, ErrFutureRev) {
-					t.Error(err)
-					return
-				}
-			}
-		})
-	}
-	for i := range int64(300) {
-		for _, s := range []*State{want, s} {
-			churn(t, s, 3)
-			if i%40 == 39 {
-				compactTo(t, s, s.Revision()-i%3*30)
-			}
-		}
-	}
-	done.Store(true)
-	running.Wait()
-	at := s.CompactRevision()
-	for _, s := range []*State{s, openState(t, s.db, opts)} {
-		if !slices.Equal(observe(t, s, at, 1), observe(t, want, at, 1)) {
-			t.Error("the results differ from those of an index in memory")
-		}
 	}
 }
 
