@@ -95,7 +95,7 @@ func TestHashAtDependsOnlyOnContent(t *testing.T) {
 			}
 			check("while it is pruned", s)
 		}
-		check("after a restart", openState(t, db, Options{}))
+		check("after a restart", openState(t, db, Options{ReadOnly: true}))
 		write(t, s, func(w *Writer) { w.Put([]byte("later"), nil, 0) })
 		check("after a write", s)
 	}
@@ -263,7 +263,7 @@ func TestTombstoneAtCompactionRevisionIsKept(t *testing.T) {
 			if got := revisions(s); got != want {
 				t.Errorf("the index has %s, want %s", got, want)
 			}
-			if got := revisions(openState(t, db, Options{})); got != want {
+			if got := revisions(openState(t, db, Options{ReadOnly: true})); got != want {
 				t.Errorf("after a restart the index has %s, want %s", got, want)
 			}
 			if _, closer, err := db.Get(record.AppendKey(nil, Revision{Main: 3})); err != nil {

@@ -188,7 +188,7 @@ func TestSpillChangesNoResult(t *testing.T) {
 				count("interrupted removals", s.removal.fromDisk)
 				count("interrupted runs", s.view.Frozen != nil || s.mergingRuns > 0)
 				opts.BuildBytes, opts.ReadOnly = r.Int64N(3)*5000, true
-				_, leased := openWithLeases(t, want.db, Options{})
+				_, leased := openWithLeases(t, want.db, Options{ReadOnly: true})
 				for _, opts.ReadOnly = range []bool{true, false} {
 					must(t, s.db.Flush()) // Open estimates the number of records from the tables
 					var got []string

@@ -138,6 +138,9 @@ func (s *State) publishLayerBytesLocked() {
 
 // Open builds the index of the keys in db. It returns ErrLostRecords if the records do not add up
 // to the stored logical size, unless Options.SkipSizeCheck is set.
+//
+// Unless Options.ReadOnly is set, no earlier State of db may be used afterward. Open deletes the
+// runs that it does not need, which are all of them if the index fits in memory again.
 func Open(db pebbledb.DB, opts Options) (*State, error) {
 	opts.ValueCacheBytes = cmp.Or(opts.ValueCacheBytes, DefaultValueCacheBytes)
 	s := &State{

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -68,12 +69,26 @@ func (quiet) Infof(string, ...any)             {}
 func (quiet) Errorf(string, ...any)            {}
 func (q quiet) Fatalf(format string, a ...any) { q.t.Errorf(format, a...) }
 
+// owners maps each pebbledb.DB to the last State that openState has opened for writing.
+var owners sync.Map
+
+// openState opens a State. Unless that is read-only, the previous State of db is cleared, as a
+// restart would end it. A test that still uses the previous one then panics in every run, and not
+// only if Open happens to have deleted its runs.
 func openState(t *testing.T, db pebbledb.DB, opts Options) *State {
 	t.Helper()
 	s, err := Open(db, opts)
 	if err != nil {
 		t.Fatal(err)
 	}
+	if opts.ReadOnly {
+		return s
+	}
+	previous, exists := owners.Swap(db, s)
+	if exists {
+		*previous.(*State) = State{}
+	}
+	t.Cleanup(func() { owners.Delete(db) })
 	return s
 }
 
@@ -378,7 +393,7 @@ func TestMemoryEstimateFollowsTheKeyLength(t *testing.T) {
 	write(t, s, func(w *Writer) { w.BumpRevision(1) })
 	compactTo(t, s, s.Revision())
 	pruneAll(t, s)
-	for _, s := range []*State{s, openState(t, s.db, Options{})} {
+	for _, s := range []*State{s, openState(t, s.db, Options{ReadOnly: true})} {
 		if got, want := s.IndexBytes(), int64(2*index.KeyOverheadBytes+500); got != want {
 			t.Errorf("got %d bytes, want %d", got, want)
 		}

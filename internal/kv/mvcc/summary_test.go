@@ -64,15 +64,16 @@ func TestSummariesYieldTheSameIndex(t *testing.T) {
 			if !slices.Equal(sizesOf(t, db, ValueSizes), sizesOf(t, db, Values)) {
 				t.Fatalf("seed %d: the summaries differ from the records", seed)
 			}
-			want := dump(openState(t, db, Options{Collector: collect(t, db), Verify: true}))
-			restarted := openState(t, db, opts)
+			fromRecords := Options{Collector: collect(t, db), Verify: true, ReadOnly: true}
+			want := dump(openState(t, db, fromRecords))
+			restarted := openState(t, db, Options{ReadOnly: true})
 			for i, got := range []*State{restarted, inParts(t, restarted)} {
 				if !slices.Equal(dump(got), want) {
 					t.Fatalf("seed %d: index %d differs", seed, i)
 				}
 			}
 			if r.IntN(2) == 0 {
-				s = restarted
+				s = openState(t, db, opts)
 			}
 		}
 		if written < 10 {
@@ -125,7 +126,7 @@ func TestOpenReadsSummarizedRecordsOnlyToVerify(t *testing.T) {
 		if err := s.db.Set(key, damage); err != nil {
 			t.Fatal(err)
 		}
-		if !slices.Equal(dump(openState(t, s.db, Options{})), dump(s)) {
+		if !slices.Equal(dump(openState(t, s.db, Options{ReadOnly: true})), dump(s)) {
 			t.Errorf("%s: the index differs", name)
 		}
 		if _, err := Open(s.db, Options{Verify: true}); !errors.Is(err, ErrMalformed) {
@@ -144,7 +145,7 @@ func TestBufferedSummaries(t *testing.T) {
 	if err != nil || last.Main < 10 || last == s.summarized {
 		t.Fatalf("summaries up to %v are written, want about 10 of 15: %v", last, err)
 	}
-	if !slices.Equal(dump(openState(t, s.db, Options{Verify: true})), dump(s)) {
+	if !slices.Equal(dump(openState(t, s.db, Options{Verify: true, ReadOnly: true})), dump(s)) {
 		t.Error("the index differs after a restart")
 	}
 	putMany(t, s, 14, 100)
@@ -155,7 +156,7 @@ func TestBufferedSummaries(t *testing.T) {
 		}
 	}
 	summarize(t, s, 30)
-	again := openState(t, s.db, Options{Verify: true})
+	again := openState(t, s.db, Options{Verify: true, ReadOnly: true})
 	if again.Keys() != s.Keys() || again.superseded.Len() != 0 {
 		t.Errorf("%d of %d keys, and %d superseded revisions", again.Keys(), s.Keys(),
 			again.superseded.Len())
