@@ -97,6 +97,7 @@ test: ## run the unit and integration tests of the main module
 
 race: ## run the concurrent packages under the race detector
 	KVORUM_TEST_E2E=1 $(GO) test -race -short -timeout 20m $(RACE_PACKAGES)
+	$(GO) test -race -short -run Concurrent ./internal/kv/mvcc
 
 sim: ## run SEEDS (2000) seeds of the deterministic simulator, starting with SEED (1)
 	$(GO) run ./cmd/kvorum sim --seed $(or $(SEED),1) --count $(or $(SEEDS),2000)

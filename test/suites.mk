@@ -23,7 +23,7 @@ RACE_QUICK_PACKAGES = ./replica ./replica/transport ./client ./client/session ./
 # These tests of bulk data and of limits take most of that time, so only "make race" has them.
 RACE_SLOW_TESTS = RespectsInflightBytes|BrokenStreamResumes|SurvivesRandomBreaks|HostileFrames|RapidReset
 RACE_SAMPLED_PACKAGES = ./replica/raftlog ./replica/archive ./internal/member ./internal/api/etcd \
-	./internal/feature/migration ./internal/testutil/embedded
+	./internal/kv/mvcc ./internal/feature/migration ./internal/testutil/embedded
 RACE_SAMPLED_TESTS = ThreeMembers|Concurrent|ReadersDuring|ReadWhile|OneWriter|Watch|KeepAlive|InFlight|UnderAWrite|Begin|Abandon|Forwards|OneRevision|ReplaceOverServers|FencingToken|CheckedAfterWaiting|LateCleanup|CleanupNeeds|CancellationKeeps
 # The packages whose tests run under qemu-user.
 ARM64_PACKAGES = $(QUICK_PACKAGES) ./replica/raftlog ./internal/storage/...
