@@ -1,6 +1,7 @@
 package member_test
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strconv"
@@ -130,4 +131,25 @@ func TestUnsyncedMemberSyncsOnlyWithOthers(t *testing.T) {
 	membertest.MustSucceed(t)(u.Cluster.MemberRemove(t.Context(),
 		&pb.MemberRemoveRequest{ID: added.Member.ID}))
 	expect("alone again", false)
+}
+
+// TestTablesAreCreatedBeforeTheLogIsOpen starts on more keys than the index may keep in memory, so
+// that the store writes tables while it is opened.
+func TestTablesAreCreatedBeforeTheLogIsOpen(t *testing.T) {
+	t.Parallel()
+	cfg := membertest.SoleConfig(simdisk.New(simdisk.Options{}))
+	cfg.UnsafeNoSync = true
+	m := membertest.OpenReady(t, cfg)
+	for i := range 600 {
+		m.MustPut(t, fmt.Sprint(i, strings.Repeat("k", 500)), "v")
+	}
+	m.MustPut(t, "k", "last")
+	if err := errors.Join(m.Local.Replica().Flush(t.Context()), m.Close()); err != nil {
+		t.Fatal(err)
+	}
+	cfg.Store.IndexBytes, cfg.Store.IndexBuildBytes = 32<<10, 64<<10
+	cfg.Store.MemTableBytes, cfg.Store.WriteBufferBytes = 16<<10, 32<<10
+	if got := membertest.OpenReady(t, cfg).Value(t); got != "last" {
+		t.Errorf("got %q after the restart", got)
+	}
 }

@@ -95,6 +95,7 @@ func (s *Server) openReplica(
 		StallTicks:     s.stallTicks(),
 	})
 	s.Local.SetReplica(m)
+	s.logOwner.Store(m)
 	return m, t, err
 }
 
@@ -122,7 +123,7 @@ func (s *Server) observeAppend(entries []*raftpb.Entry) {
 
 // syncLog implements store.Options.SyncLog.
 func (s *Server) syncLog() error {
-	r := s.Local.Replica()
+	r := s.logOwner.Load()
 	if r == nil { // nothing has been appended yet, or the member follows etcd and syncs
 		return nil
 	}

@@ -85,6 +85,9 @@ type Server struct {
 	// applies is filled by the store, and read by the monitor.
 	applies monitor.Stopwatch
 
+	// logOwner is the replica, for the store, whose goroutines start before Local is set.
+	logOwner atomic.Pointer[replica.Member]
+
 	newPeerURLs []string // new peer URLs to announce, or nil
 	// accessUnconfirmed is set if an unconfirmed entry may change users or permissions.
 	accessUnconfirmed atomic.Bool
