@@ -126,7 +126,7 @@ func (d *database) tolerates(err error) bool { return d.opts.OnDamage != nil && 
 
 // checkApply is like checkRead, for an error after which the index of g cannot be used.
 func (d *database) checkApply(g *generation, err error) error {
-	err = d.checkRead(g, err)
+	err = d.discardIndexIfDamaged(g, d.checkRead(g, err))
 	// Reads must fail even if the error stops the member, which serves requests until it exits.
 	g.damage.failure.CompareAndSwap(nil, &err)
 	if d.tolerates(err) {

@@ -7,11 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/kv/keyrun"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
@@ -130,12 +132,7 @@ func TestCorruptDiskIndexIsRebuilt(t *testing.T) {
 		s := storeWithDiskIndex(t, opts)
 		want, g := dump(t, s), s.current
 		if during == "a scrub" || during == "the start" {
-			tables, _ := tablesOf(s.opts, g.db, g.name)
-			for _, table := range tables {
-				if mvcc.IsDiskIndex(table.keys.First) {
-					overwrite(t, fs, table.path)
-				}
-			}
+			overwriteDiskIndex(t, fs, s)
 		} else if err := g.db.DeleteRange(mvcc.DiskIndexRecords()); err != nil { // even if cached
 			t.Fatal(err)
 		}
@@ -168,6 +165,63 @@ func TestCorruptDiskIndexIsRebuilt(t *testing.T) {
 }
 
 // overwrite flips a bit in every block of a table's first half.
+// TestRestartRebuildsACorruptDiskIndex covers the only voter, which stops if its database fails.
+func TestRestartRebuildsACorruptDiskIndex(t *testing.T) {
+	for _, during := range []string{"a write", "the start"} {
+		fs := simdisk.New(simdisk.Options{})
+		opts := tolerantOptions(fs)
+		opts.OnCorruptOpen = func(cause error, _ group.Configuration) error { return cause }
+		s := storeWithDiskIndex(t, opts)
+		want := dump(t, s)
+		write := func() error {
+			entry := group.Entry{Commands: commands(t, &pb.PutRequest{Key: []byte("key1")})}
+			return s.Apply([]group.Entry{entry}, s.Position())
+		}
+		if during == "the start" {
+			overwriteDiskIndex(t, fs, s)
+		} else {
+			// The header stays, so only a search of the run notices that its pages are missing.
+			run := keyrun.Bounds(mustListRuns(t, s)[0])
+			firstPage := append(slices.Clone(run.Lower), 0, 0, 0, 0, 0)
+			if err := errors.Join(s.current.db.Delete(firstPage), s.Flush()); err != nil {
+				t.Fatal(err)
+			}
+			if err := write(); !errors.Is(err, ErrIndexDiscarded) {
+				t.Fatalf("the write returned %v", err)
+			}
+		}
+		mustClose(t, s)
+		s = mustOpen(t, s.opts)
+		if err := s.Damage().Err; err != nil || dump(t, s) != want {
+			t.Fatalf("after %s: %v, or different data", during, err)
+		}
+		if err := write(); err != nil {
+			t.Errorf("after %s, a write fails: %v", during, err)
+		}
+		if err := s.opts.checkIndexKept(s.current.name); err != nil {
+			t.Errorf("after %s, the next start would discard the index again: %v", during, err)
+		}
+		mustClose(t, s)
+	}
+}
+
+func mustListRuns(t *testing.T, s *Store) []uint64 {
+	ids, err := keyrun.List(s.current.db.Reader)
+	if err != nil || len(ids) == 0 {
+		t.Fatalf("the runs are %v: %v", ids, err)
+	}
+	return ids
+}
+
+func overwriteDiskIndex(t *testing.T, fs *simdisk.FS, s *Store) {
+	tables, _ := tablesOf(s.opts, s.current.db, s.current.name)
+	for _, table := range tables {
+		if mvcc.IsDiskIndex(table.keys.First) {
+			overwrite(t, fs, table.path)
+		}
+	}
+}
+
 func overwrite(t *testing.T, fs *simdisk.FS, path string) {
 	for at := 0; at < len(readFile(t, fs, path))/2; at += 500 {
 		if err := fs.FlipBit(path, 8*int64(at)); err != nil {

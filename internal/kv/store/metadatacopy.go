@@ -154,10 +154,6 @@ func (d *database) openPlaceholder(cause error) (*generation, group.Position, er
 	if err != nil {
 		return nil, pos, err
 	}
-	if err := d.opts.OnCorruptOpen(cause, pos.Config); err != nil {
-		d.release(g)
-		return nil, pos, err
-	}
 	g.placeholder = true
 	// The failure keeps the empty database from being served, or from applying entries.
 	g.damage.read.Store(&cause)

@@ -21,11 +21,20 @@ func open(opts Options, keys *mvcc.Collector) (*Store, error) {
 	s := newStore(opts)
 	g, pos, err := s.openCurrent(keys)
 	// A member with a corrupt database must keep voting until a peer has repaired it.
-	if isDamage(err) && opts.OnCorruptOpen != nil {
-		g, pos, err = s.openPlaceholder(err)
+	cause := err
+	if isDamage(cause) && opts.OnCorruptOpen != nil {
+		g, pos, err = s.openPlaceholder(cause)
 	}
 	if err != nil {
 		return nil, err
+	}
+	var refusal error // set if the member must not run with the placeholder
+	if g.placeholder {
+		refusal = opts.OnCorruptOpen(cause, pos.Config)
+	}
+	if refusal != nil && !errors.Is(cause, ErrIndexDiscarded) {
+		s.release(g)
+		return nil, refusal
 	}
 	// Both options apply only to Open, and not to later snapshots.
 	s.opts.OnLoadProgress = nil
@@ -42,6 +51,12 @@ func open(opts Options, keys *mvcc.Collector) (*Store, error) {
 		if keys == nil {
 			s.indexer.trigger(g)
 			s.pruner.trigger(g)
+		}
+	}
+	if refusal != nil { // the index needs no peer, so it is rebuilt before the member runs
+		if err := s.rebuildDiscardedIndex(); err != nil {
+			err = fmt.Errorf("failed to rebuild the key index: %w", err)
+			return nil, errors.Join(err, s.Close())
 		}
 	}
 	return s, nil
@@ -144,6 +159,7 @@ func (d *database) openGeneration(
 		err = cmp.Or(recorded, asDamage(err))
 	}
 	if err != nil {
+		err = d.discardIndexIfDamaged(g, err)
 		monitor.pacer.stop()
 		closeErr := db.Close()
 		if closeErr != nil {
@@ -177,6 +193,11 @@ func (g *generation) load(o Options, keys *mvcc.Collector) (group.Position, erro
 	pos, err := g.loadMetadata()
 	if err != nil {
 		return pos, err
+	}
+	if o.OnCorruptOpen != nil { // offline commands inspect the database as it is
+		if err := o.checkIndexKept(g.name); err != nil {
+			return pos, err
+		}
 	}
 	opts := mvcc.Options{
 		ValueCacheBytes: o.ValueCacheBytes, Collector: keys, OnIndexBuild: o.OnIndexBuild,

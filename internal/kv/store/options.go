@@ -80,6 +80,7 @@ type Options struct {
 	OnDamage func()
 	// OnCorruptOpen, if set, is called if Open finds corruption, with the last known configuration,
 	// which may be empty. If it returns nil, Open succeeds, and Failure returns the cause.
+	// Otherwise Open fails, unless only the disk index is corrupt, which it then rebuilds.
 	OnCorruptOpen func(cause error, last group.Configuration) error
 	// SyncLog, if set, is called before an SSTable is created. It must make the entries that have
 	// been applied durable in the Raft log, which must not end before the database (invariant R3).

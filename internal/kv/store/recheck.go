@@ -7,7 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -104,21 +103,15 @@ func (s *scrubber) repairFromItself(
 // isInDiskIndex reports whether cause is corruption of the disk index, or of a table that holds
 // nothing else. Copying the database finds any further corruption.
 func (s *scrubber) isInDiskIndex(g *generation, cause error) bool {
-	file, named := errors.AsType[*fileError](cause)
-	if !named {
-		return errors.Is(cause, mvcc.ErrCorruptIndex)
+	if !g.placeholder {
+		return s.db.opts.isIndexDamage(g.db, g.name, cause)
 	}
-	db := g.db
-	if g.placeholder {
-		var err error
-		db, err = s.db.opts.openReadOnly()
-		if err != nil {
-			return false // without the manifest, the table may hold anything
-		}
-		defer db.Close()
+	db, err := s.db.opts.openReadOnly()
+	if err != nil {
+		return false // without the manifest, the table may hold anything
 	}
-	t, live := findTable(s.db.opts, db, g.name, file.path)
-	return live && mvcc.IsDiskIndex(t.keys.First) && mvcc.IsDiskIndex(t.keys.Last)
+	defer db.Close()
+	return s.db.opts.isIndexDamage(db, g.name, cause)
 }
 
 // verifyAgain returns nil if cause is a read error that no longer occurs.

@@ -168,7 +168,8 @@ func (m *Monitor) runReports(ctx context.Context) {
 			if cause.Error() != logged {
 				logged = cause.Error()
 				m.cfg.Logger.Error("found corruption on disk", "error", cause, "hint",
-					`see "kvorum status"; if this is the last copy, see "kvorum recover --salvage"`)
+					`see "kvorum status"; if this is the last copy and a restart does not repair `+
+						`it, see "kvorum recover --salvage"`)
 			}
 			was := failed
 			failed = m.member.Store.Failure() != nil
