@@ -216,7 +216,7 @@ func TestTLSFlagsAreChecked(t *testing.T) {
 		},
 		{"--tls-min-version=TLS1.3 --cipher-suites=TLS_AES_128_GCM_SHA256", "only TLS1.3"},
 		{"--tls-min-version=TLS1.3 --tls-max-version=TLS1.2", "is greater than max version"},
-		{"--auto-tls", "client traffic is not encrypted"},
+		{"--auto-tls --client-cert-auth", "no client URL uses TLS"},
 		{
 			"--listen-client-urls=https://127.0.0.1:1 --auto-tls --self-signed-cert-validity=0",
 			"must be from 1 to",

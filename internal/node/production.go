@@ -22,7 +22,7 @@ func reviewSettings(c *Config, member *member.Server) *health.Review {
 	}
 	for _, u := range slices.Concat(c.Clients, c.HTTPClients, c.REST,
 		c.ClientTLS.urlsOf(c.ClientListeners)) {
-		check(!isLocal(u) && !netutil.Secure(u), health.ClientPortOpen, "without TLS at "+
+		check(!netutil.IsLocal(u) && !netutil.Secure(u), health.ClientPortOpen, "without TLS at "+
 			u.String())
 	}
 	check(c.ClientTLS.Auto && !clients.HasCertificate(), health.ClientPortOpen,

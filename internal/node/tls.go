@@ -250,13 +250,7 @@ func warnOfOpenPeerPort(clients, peers *certificates, log *slog.Logger) {
 
 // admitsAnyone reports whether other machines can use a listen URL without a certificate.
 func admitsAnyone(u *url.URL, o tlsconfig.Options) bool {
-	return !isLocal(u) && !(netutil.Secure(u) && o.RequiresCertificates())
-}
-
-// isLocal reports whether a listen URL is reachable only from this machine.
-func isLocal(u *url.URL) bool {
-	return netutil.IsSocket(u) || u.Hostname() == "localhost" ||
-		net.ParseIP(u.Hostname()).IsLoopback()
+	return !netutil.IsLocal(u) && !(netutil.Secure(u) && o.RequiresCertificates())
 }
 
 func (t *certificates) load(c *Config, now time.Time) error {

@@ -56,8 +56,7 @@ func (s *builder) checkTLS() error {
 		if s.forCommand { // a command opens no port
 			continue
 		}
-		err := cmp.Or(s.checkPlaintext(p), p.checkTrustedCA(), s.checkUnusedCertificate(p))
-		if err != nil {
+		if err := cmp.Or(s.checkPlaintext(p), p.checkTrustedCA()); err != nil {
 			return err
 		}
 	}
@@ -121,49 +120,102 @@ func (p tlsPort) checkTrustedCA() error {
 		"certificates; to trust the system's CAs, specify their bundle", flag, p.prefix, p.kind)
 }
 
-// checkPlaintext rejects a restriction on a port without TLS, which would admit every caller.
+// checkPlaintext rejects a port without TLS if the operator has restricted its callers, because it
+// would admit all of them. A certificate alone requests nothing: the scheme of a URL turns TLS on,
+// and installers pass their files whatever the scheme is.
 func (s *builder) checkPlaintext(p tlsPort) error {
 	if slices.ContainsFunc(p.urls, netutil.Secure) {
 		return nil
 	}
 	started := node.Started(vfs.Default, s.Server.DataDir)
-	// A running cluster switches to TLS in two rolling restarts: first the files, then the URLs.
-	if started && p.Options.HasCertificate() {
-		return nil
+	unused := p.unusedSetting()
+	if unused != "" && !started {
+		// The files are not a leftover if an ignored setting was meant to put them to use.
+		if err := s.checkUnapplied(p.isRequestedBy); err != nil {
+			return err
+		}
 	}
+
 	flag := p.restriction()
-	// A CA also verifies servers. For a member with data, the flags need not name those.
-	if flag == "" && p.Options.TrustedCAFile != "" && !started && !s.dialsTLS(p) {
+	// A running cluster switches to TLS in two rolling restarts: first the files, then the URLs.
+	isSwitching := started && p.Options.HasCertificate()
+	if flag == "" && s.reliesOnCA(p) {
 		flag = p.prefix + "trusted-ca-file"
+		// The CA also verifies servers. For a member with data, the flags need not name those.
+		isSwitching = started
 	}
-	if flag == "" {
-		return nil
+	problem := func(flag string) string {
+		return fmt.Sprintf("--%s has no effect, because no %s URL uses TLS: use https in --%s",
+			flag, p.kind, p.listenFlag())
 	}
-	return usage.Errorf("--%s has no effect, because no %s URL uses TLS: use https in "+
-		"--%s, with --%[4]scert-file and --%[4]skey-file, or remove the setting if a proxy "+
-		"verifies the certificates", flag, p.kind, "listen-"+p.kind+"-urls", p.prefix)
+	switch {
+	case flag != "" && isSwitching:
+		// The operator must learn of this before the member loses its volume.
+		s.flags.Warn(problem(flag) + "; a member without data does not start with this setting")
+	case flag != "":
+		return usage.Errorf("%s, with --%scert-file and --%[2]skey-file, or remove the setting if "+
+			"a proxy verifies the certificates", problem(flag), p.prefix)
+	case unused != "":
+		s.flags.Warn(fmt.Sprintf("%s traffic is not encrypted despite --%s, because no %[1]s URL "+
+			"uses TLS: use https in --%[3]s", p.kind, unused, p.listenFlag()))
+	}
+	return nil
 }
 
-// checkUnusedCertificate rejects a new member that has a certificate, but would serve plaintext. It
-// only warns if the member may be switching to TLS, or presents the certificate elsewhere.
-func (s *builder) checkUnusedCertificate(p tlsPort) error {
-	flag := p.prefix + "auto-tls"
-	if p.Options.CertFile != "" {
-		flag = p.prefix + "cert-file"
-	} else if !p.Auto {
-		return nil
+func (p tlsPort) listenFlag() string { return "listen-" + p.kind + "-urls" }
+
+// unusedSetting returns a flag that supplies the certificate or the CA of a plaintext port, or "".
+func (p tlsPort) unusedSetting() string {
+	switch {
+	case p.Options.CertFile != "":
+		return p.prefix + "cert-file"
+	case p.Auto:
+		return p.prefix + "auto-tls"
+	case p.Options.TrustedCAFile != "":
+		return p.prefix + "trusted-ca-file"
 	}
-	if slices.ContainsFunc(p.urls, netutil.Secure) {
-		return nil
+	return ""
+}
+
+// isRequestedBy reports whether an ignored setting requests TLS on the port.
+func (p tlsPort) isRequestedBy(u unappliedSetting) bool {
+	switch u.flag {
+	case Lookup(p.listenFlag()):
+		return hasSecureURL(u.text)
+	case Lookup(p.prefix + "client-cert-auth"):
+		return !isOff(u.text)
 	}
-	problem := fmt.Sprintf("%s traffic is not encrypted despite --%s, because no %[1]s URL uses "+
-		"TLS: use https in --%[3]s", p.kind, flag, "listen-"+p.kind+"-urls")
-	isUsed := s.dialsTLS(p) || slices.ContainsFunc(p.metrics, netutil.Secure)
-	if isUsed || node.Started(vfs.Default, s.Server.DataDir) {
-		s.flags.Warn(problem)
-		return nil
+	return false
+}
+
+// reliesOnCA reports whether the CA of a plaintext port stands for --client-cert-auth, which it
+// implies on a port with TLS. Many deployments require certificates in that way.
+func (s *builder) reliesOnCA(p tlsPort) bool {
+	isRemote := func(u *url.URL) bool { return !netutil.IsLocal(u) }
+	all := slices.Concat(s.Clients, s.HTTPClients, s.REST, s.Peers)
+	switch {
+	case p.Options.TrustedCAFile == "", s.flags.declinesCertificates(p.prefix):
+		return false
+	case s.dialsTLS(p):
+		// The CA verifies the members that this one joins.
+		return false
+	case slices.ContainsFunc(all, netutil.Secure):
+		// The operator has chosen https for the other port only. NixOS copies its files to both.
+		return false
 	}
-	return usage.Errorf("%s, or remove the setting", problem)
+	return slices.ContainsFunc(p.urls, isRemote)
+}
+
+// declinesCertificates reports whether --client-cert-auth, or its peer form with that prefix, is
+// explicitly false.
+func (c *Config) declinesCertificates(prefix string) bool {
+	flag := prefix + "client-cert-auth"
+	return c.Given(flag) && !c.Bool(flag)
+}
+
+// hasSecureURL reports whether a list of URLs, which may be invalid, has one with TLS.
+func hasSecureURL(text string) bool {
+	return strings.Contains(text, "https://") || strings.Contains(text, "unixs:")
 }
 
 // dialsTLS reports whether a new member may verify a server with the CA of the port.

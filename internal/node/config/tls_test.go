@@ -30,20 +30,23 @@ func TestCertificateRestrictionsMustTakeEffect(t *testing.T) {
 	}
 	started := "--data-dir=" + withData + " "
 	const (
-		files     = "--cert-file=c --key-file=k --trusted-ca-file=ca "
-		peerFiles = "--peer-cert-file=c --peer-key-file=k --peer-trusted-ca-file=ca "
-		mixed     = "--listen-client-urls=https://127.0.0.1:1,http://127.0.0.1:3 "
-		metrics   = "--listen-metrics-urls=https://127.0.0.1:3 "
+		files      = "--cert-file=c --key-file=k --trusted-ca-file=ca "
+		peerFiles  = "--peer-cert-file=c --peer-key-file=k --peer-trusted-ca-file=ca "
+		mixed      = "--listen-client-urls=https://127.0.0.1:1,http://127.0.0.1:3 "
+		metrics    = "--listen-metrics-urls=https://127.0.0.1:3 "
+		remote     = "--listen-client-urls=http://0.0.0.0:1 --advertise-client-urls=http://h:1 "
+		remotePeer = "--listen-peer-urls=http://10.0.0.1:2 "
 	)
 	cases := map[string]string{ // the error, by the arguments
 		clientMTLS + mixed + "--client-cert-auth":       "",
 		started + files + "--client-cert-auth":          "",
 		started + peerFiles + "--peer-client-cert-auth": "",
 		started + "--peer-trusted-ca-file=ca":           "",
-		"--trusted-ca-file=ca --join=https://h:1":       "",
+		remote + files + "--join=https://h:1":           "",
 
-		files:                                  "--trusted-ca-file has no effect",
-		peerFiles:                              "--peer-trusted-ca-file has no effect",
+		files + remote:         "--trusted-ca-file has no effect",
+		peerFiles + remotePeer: "--peer-trusted-ca-file has no effect",
+
 		files + metrics + "--client-cert-auth": "no client URL uses TLS",
 		"--shared-crl-file=l":                  "requires --trusted-ca-file or",
 	}
@@ -65,15 +68,26 @@ func TestCertificateRestrictionsMustTakeEffect(t *testing.T) {
 		cases[peerFiles+flag] = "no peer URL uses TLS"
 		cases[started+flag] = "no peer URL uses TLS"
 	}
-	for _, flags := range []string{
-		"--cert-file=c --key-file=k", "--auto-tls", "--peer-cert-file=c --peer-key-file=k",
-		"--peer-auto-tls",
+	const unencrypted, onlyWithData = "is not encrypted", "without data does not start"
+	for flags, want := range map[string]string{
+		remote + "--cert-file=c --key-file=k":               unencrypted,
+		remote + "--auto-tls":                               unencrypted,
+		remotePeer + "--peer-cert-file=c --peer-key-file=k": unencrypted,
+		remotePeer + "--peer-auto-tls":                      unencrypted,
+
+		files:     unencrypted,
+		peerFiles: unencrypted,
+		remote + files + "--client-cert-auth=false":              unencrypted,
+		remotePeer + peerFiles + "--peer-client-cert-auth=false": unencrypted,
+		remote + files + peerMTLS:                                unencrypted,
+		remotePeer + peerFiles + clientMTLS:                      unencrypted,
+
+		started + remote + files:                        onlyWithData,
+		started + peerFiles + "--peer-client-cert-auth": onlyWithData,
 	} {
-		cases[flags] = "is not encrypted"
-		cases[flags+" --join=https://h:1"] = ""
-		_, warnings, err := load(t, started+flags, "")
-		if err != nil || !strings.Contains(warnings, "is not encrypted") {
-			t.Errorf("%s with data: error %v, warnings %s", flags, err, warnings)
+		_, warnings, err := load(t, flags, "")
+		if err != nil || !strings.Contains(warnings, want) {
+			t.Errorf("%s: error %v, warnings %s", flags, err, warnings)
 		}
 	}
 	cases[metrics+"--auto-tls"] = ""

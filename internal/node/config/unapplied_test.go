@@ -89,6 +89,8 @@ func TestIgnoredProtectionPreventsTheStart(t *testing.T) {
 			file: "listen-client-urls: http://h:1", args: "--listen-client-urls=https://h:1",
 			want: "--listen-client-urls",
 		},
+		{file: clientBlock, args: "--listen-client-urls=https://h:1", want: "disables --listen"},
+		{file: "trusted-ca-file: a\nclient_cert_auth: true", want: "client_cert_auth"},
 		{args: "--config=member.yml", want: "did you mean --config-file member.yml?"},
 
 		{env: "ETCD_CA_FILE=x", want: "did you mean KVORUM_TRUSTED_CA_FILE?"},

@@ -96,6 +96,11 @@ func SocketPath(u *url.URL) string {
 	return cmp.Or(u.Opaque, u.Host+u.Path)
 }
 
+// IsLocal reports whether a listen URL is reachable only from this machine.
+func IsLocal(u *url.URL) bool {
+	return IsSocket(u) || u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback()
+}
+
 // Secure reports whether a URL uses TLS.
 func Secure(u *url.URL) bool { return u.Scheme == "https" || u.Scheme == "unixs" }
 
