@@ -96,6 +96,11 @@ func (s *builder) addStatefulSet() error {
 		return nil
 	}
 	if f.Text("discover") == "" {
+		// The manifests that run etcd use this variable in their own scripts.
+		if !f.GivenHere("statefulset") && lookUp(f.input.Environment, "ETCD_STATEFULSET") == name {
+			f.Warn("ignoring ETCD_STATEFULSET, because --discover is not set")
+			return nil
+		}
 		return usage.Errorf("--statefulset %s requires --discover: set it to dns:SERVICE, where "+
 			"SERVICE is the headless service of the StatefulSet", name)
 	}

@@ -41,25 +41,29 @@ func (s *builder) checkEmpty() error {
 // requiresValue reports whether the absence of a flag would go unnoticed, and put data at risk.
 func (s *builder) requiresValue(name string) bool {
 	tls, urls := s.ClientTLS.Options, slices.Concat(s.Clients, s.HTTPClients, s.REST)
+	prefix := ""
 	if strings.HasPrefix(name, "peer-") {
 		tls, urls = s.PeerTLS.Options, s.Peers
+		prefix = "peer-"
 	}
 	secure := slices.ContainsFunc(urls, netutil.Secure)
+	// A template that renders every flag leaves these empty if the port verifies no certificates.
+	verifies := secure && (tls.TrustedCAFile != "" || !s.flags.declinesCertificates(prefix))
 	switch strings.TrimPrefix(strings.TrimPrefix(name, "peer-"), "client-") {
-	case "archive", "audit-log", "auto-compaction-retention", "config-file", "console-read-only",
-		"hold-upgrade", "host-whitelist", "max-leases", "shared-crl-file", "strict-auth",
-		"user-rate-limits", "witness":
+	case "archive", "audit-log", "config-file", "console-read-only", "hold-upgrade",
+		"host-whitelist", "max-leases", "shared-crl-file", "strict-auth", "user-rate-limits",
+		"witness":
 		return true
 	case "archive-all-days", "archive-daily-days", "archive-weekly-days":
 		return s.Server.Archive != nil
 	case "audit-log-reads", "audit-log-on-failure":
 		return s.Server.Audit != nil
 	case "trusted-ca-file", "cert-auth", "client-cert-auth":
-		return secure && tls.TrustedCAFile == ""
+		return verifies && tls.TrustedCAFile == ""
 	case "crl-file":
-		return secure
+		return verifies
 	case "cert-allowed-cn", "cert-allowed-hostname": // these exclude each other
-		return secure && len(tls.AllowedCNs)+len(tls.AllowedHostnames) == 0
+		return verifies && len(tls.AllowedCNs)+len(tls.AllowedHostnames) == 0
 	case "data-dir", "initial-snapshot":
 		return !s.started
 	case "initial-cluster", "join", "discovery-srv", "discovery-endpoints":

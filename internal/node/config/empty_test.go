@@ -21,6 +21,12 @@ func TestEmptyValues(t *testing.T) {
 		{args: "--data-dir=", want: "--data-dir is empty"},
 		{args: "--join=", want: "--join is empty"},
 		{args: "--initial-cluster=", want: "--initial-cluster is empty"},
+		{
+			args: clients + "--client-cert-auth=false --trusted-ca-file=a --client-crl-file=",
+			want: "--client-crl-file is empty",
+		},
+		{env: "ETCD_AUDIT_LOG=", want: "ETCD_AUDIT_LOG is empty"},
+		{env: "ETCD_ARCHIVE=./a ETCD_ARCHIVE_KEY=", want: "--archive-key is empty"},
 		{env: "KVORUM_ARCHIVE=", want: "KVORUM_ARCHIVE is empty"},
 		{env: "KVORUM_INITIAL_SNAPSHOT=", want: "KVORUM_INITIAL_SNAPSHOT is empty"},
 		{file: "archive: ./a\narchive-all-days:", want: "archive-all-days on line 2 is empty"},
@@ -35,6 +41,9 @@ func TestEmptyValues(t *testing.T) {
 		{args: peers + "--peer-trusted-ca-file=a --peer-cert-allowed-cn= " +
 			"--peer-cert-allowed-hostname=h"},
 		{args: clients, env: "ETCD_TRUSTED_CA_FILE= ETCD_DATA_DIR= ETCD_CONFIG_FILE="},
+		{args: clients + "--client-cert-auth=false --trusted-ca-file= --client-crl-file="},
+		{args: peers + "--peer-client-cert-auth=false --peer-cert-allowed-cn="},
+		{args: "--auto-compaction-retention=", env: "ETCD_ARCHIVE= ETCD_JOIN="},
 		{args: "--initial-cluster= --join=http://h:1"},
 		{file: file + "trusted-ca-file: ''\ndata-dir:\npeer-transport-security: {allowed-cn: }"},
 		{file: "audit-log: a", env: "KVORUM_AUDIT_LOG="},

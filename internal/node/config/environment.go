@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/kvorum/kvorum/internal/util/textutil"
@@ -32,9 +33,12 @@ func (s *settings) eachVariable(in Input, f func(variable, name, text string) er
 			switch {
 			case text == "":
 				// Environment files for etcd list its unused variables with empty values.
-				if known && flag != nil && (prefix == ownPrefix || flag.Group == Own) {
+				if known && flag != nil && (prefix == ownPrefix || flag.isDistinctive()) {
 					s.noteEmpty(name, variable)
 				}
+			case known && isScriptVariable(variable, text):
+				s.warn("ignoring an environment variable that belongs to another program",
+					"environment-variable", variable)
 			case known:
 				if err := f(variable, name, text); err != nil {
 					return err
@@ -49,6 +53,26 @@ func (s *settings) eachVariable(in Input, f func(variable, name, text string) er
 	return s.readBitnamiPassword(in, f)
 }
 
+// isDistinctive reports whether an ETCD_ variable with this name can only be meant for Kvorum. The
+// scripts around etcd use the same prefix, and give single words such as ARCHIVE their own meaning.
+func (f *Flag) isDistinctive() bool { return f.Group == Own && strings.Contains(f.Name, "-") }
+
+// downloadName matches the name of a file that has a release of etcd.
+var downloadName = textutil.Regexp(`\.(tar|tar\.\w+|tgz|zip)$`)
+
+// isScriptVariable reports whether the variable of one of Kvorum's own flags has a value that only
+// makes sense to a script which installs etcd.
+func isScriptVariable(variable, text string) bool {
+	switch variable {
+	case "ETCD_ARCHIVE":
+		return downloadName().MatchString(text)
+	case "ETCD_JOIN", "ETCD_DISCOVER": // these flags take addresses
+		_, err := strconv.ParseBool(yamlBool(text))
+		return err == nil
+	}
+	return false
+}
+
 // flagOfVariable converts the part of a variable after its prefix to the form of a flag.
 func flagOfVariable(rest string) string {
 	return strings.ToLower(strings.ReplaceAll(rest, "_", "-"))
@@ -59,8 +83,9 @@ func flagOfVariable(rest string) string {
 // service named kvorum, so only the similarity to a flag indicates a mistake.
 func (s *settings) ignoreUnknownVariable(variable string, intended *Flag, text string) {
 	const message = "unrecognized environment variable"
+	hasEtcdPrefix := strings.HasPrefix(variable, etcdPrefix)
 	if intended == nil {
-		if strings.HasPrefix(variable, etcdPrefix) {
+		if hasEtcdPrefix {
 			s.warn(message, "environment-variable", variable)
 		}
 		s.noteRelatedVariable(variable, text)
@@ -68,9 +93,15 @@ func (s *settings) ignoreUnknownVariable(variable string, intended *Flag, text s
 	}
 	nearest := intended.Variables()[0]
 	s.warn(message, "environment-variable", variable, "nearest", nearest)
+	if hasEtcdPrefix && intended.Group == Own && !intended.isDistinctive() {
+		return // ETCD_ARCHIVE_URL is where a script downloads etcd
+	}
 	s.unapplied = append(s.unapplied, unappliedSetting{
 		flag: intended, text: text,
 		problem: fmt.Sprintf("the variable %s is unknown (did you mean %s?)", variable, nearest),
+		// A script or a client may have its own path of the same file, so a setting with the right
+		// name wins.
+		replaced: hasEtcdPrefix,
 	})
 }
 
@@ -85,8 +116,9 @@ func (s *settings) noteRelatedVariable(variable, text string) {
 	if related == nil || serviceVariable().MatchString(variable) {
 		return
 	}
-	// The scripts around etcd have their own variables, such as ETCD_RELEASE_ARCHIVE.
-	if prefix+"_" == etcdPrefix && !strings.HasPrefix(name, related.Name) {
+	// The scripts around etcd have their own variables, such as ETCD_ARCHIVE_URI.
+	isForKvorum := related.isDistinctive() && strings.HasPrefix(name, related.Name)
+	if prefix+"_" == etcdPrefix && !isForKvorum {
 		return
 	}
 	s.unapplied = append(s.unapplied, unappliedSetting{

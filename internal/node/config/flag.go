@@ -75,7 +75,7 @@ type Flag struct {
 	NoEffect string
 	// UsedWith names the boolean flag without which the value is neither used nor validated.
 	UsedWith string
-	// Lenient replaces an invalid value with the default, as etcd does, and warns.
+	// Lenient replaces an invalid value with the default and warns, because etcd starts with it.
 	Lenient bool
 	// Common flags are in the short help of kvorum serve.
 	Common bool

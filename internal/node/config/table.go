@@ -835,6 +835,7 @@ var table = []Flag{
 		field: func(c *node.Config) any { return &c.Server.RemoveDeadFloor },
 	},
 	{Name: "transport", Group: Own, Default: "native", Choices: []string{"native", "grpc-go"},
+		Lenient:  true,
 		Help:     "gRPC server implementation for clients, selectable in older versions",
 		NoEffect: "Kvorum always uses its own gRPC server"},
 	{

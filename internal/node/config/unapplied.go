@@ -33,6 +33,9 @@ type unappliedSetting struct {
 var securityWord = textutil.Regexp(`(^|[-_.])(allowed|audit|auth|authentication|ca|cacert|` +
 	`cert|ciphers?|crl|encrypt(ion)?|forbid|m?tls|password|security|ssl)([-_.]|$)`)
 
+// looseningWord matches a part of a name that turns a check off.
+var looseningWord = textutil.Regexp(`(^|[-_.])(insecure|skip)([-_.]|$)`)
+
 // otherProtections are the protections that neither their group nor securityWord identifies.
 var otherProtections = []string{
 	"archive", "archive-all-days", "archive-daily-days", "archive-key", "archive-weekly-days",
@@ -51,6 +54,10 @@ func (f *Flag) isProtection() bool {
 	return f.Group == Auth || slices.Contains(otherProtections, f.Name) ||
 		(f.Group == Own && securityWord().MatchString(f.Name))
 }
+
+// tlsSettingFlag matches the flags that configure the TLS of a port, without turning it on.
+var tlsSettingFlag = textutil.Regexp(
+	`^(peer-)?(cert-file|key-file|auto-tls|trusted-ca-file)$|^(cipher-suites|tls-min-version)$`)
 
 // For most protections, one value is as safe as another. These patterns match the exceptions.
 var (
@@ -80,7 +87,8 @@ func (s *builder) checkUnapplied(matters func(unappliedSetting) bool) error {
 func (c *Config) losesProtection(u unappliedSetting) bool {
 	f := u.flag
 	if f == nil {
-		return (u.related != nil || securityWord().MatchString(u.key)) && !isOff(u.text)
+		isSecurity := securityWord().MatchString(u.key) && !looseningWord().MatchString(u.key)
+		return (u.related != nil || isSecurity) && !isOff(u.text)
 	}
 	used := c.Text(f.Name)
 	switch {
@@ -90,6 +98,11 @@ func (c *Config) losesProtection(u unappliedSetting) bool {
 			strings.Contains(used, "http://") && !strings.Contains(used, "https://")
 	case !f.isProtection(), u.text == "":
 		return false
+	case tlsSettingFlag().MatchString(f.Name) && !c.requestsTLS(f):
+		// Clients of etcd have variables such as ETCD_CA_FILE, and may share the environment.
+		return false
+	case f.Name == "bcrypt-cost", f.Name == "auth-token-ttl":
+		return c.isStricter(f.Name, u.text) && used == f.Default
 	case f.Name == "auth-token" && u.key == "":
 		// Bitnami's chart selects JWTs even beside a file. Simple tokens protect just as well.
 		return false
@@ -102,6 +115,38 @@ func (c *Config) losesProtection(u unappliedSetting) bool {
 	}
 	return cumulativeFlag().MatchString(f.Name) ||
 		(restrictingFlag().MatchString(f.Name) && !u.replaced)
+}
+
+// requestsTLS reports whether a port that f configures has a URL with TLS, even an ignored one.
+func (c *Config) requestsTLS(f *Flag) bool {
+	clients := []string{
+		"listen-client-urls", "listen-client-http-urls", "listen-metrics-urls", "listen-rest-urls",
+	}
+	peers := []string{"listen-peer-urls", "initial-cluster"}
+	flags := []string{"join"} // a member that joins verifies the others with both CAs
+	switch {
+	case strings.HasPrefix(f.Name, "peer-"):
+		flags = append(flags, peers...)
+	case f.Name == "cipher-suites", f.Name == "tls-min-version":
+		flags = slices.Concat(flags, clients, peers)
+	default:
+		flags = append(flags, clients...)
+	}
+	isApplied := func(flag string) bool { return hasSecureURL(c.Text(flag)) }
+	isIgnored := func(u unappliedSetting) bool {
+		return u.flag != nil && slices.Contains(flags, u.flag.Name) && hasSecureURL(u.text)
+	}
+	return slices.ContainsFunc(flags, isApplied) || slices.ContainsFunc(c.unapplied, isIgnored)
+}
+
+// isStricter reports whether text is a higher --bcrypt-cost, or a shorter --auth-token-ttl, than
+// the one in use. An invalid number counts as stricter.
+func (c *Config) isStricter(name, text string) bool {
+	n, err := strconv.ParseInt(text, 0, 64)
+	if name == "bcrypt-cost" {
+		return err != nil || n > c.Number(name)
+	}
+	return err != nil || n < c.Number(name)
 }
 
 // isImplied reports whether another flag provides the protection of a boolean one.
@@ -127,8 +172,10 @@ func (s *builder) misplacesData(u unappliedSetting) bool {
 		return !isWithinOrTimeout(s.Server.DataDir, u.text)
 	case "initial-cluster":
 		return !s.HasPeers && strings.Contains(u.text, ",")
-	case "join", "discovery-srv", "discovery-endpoints":
+	case "join":
 		return !s.HasPeers
+	case "discovery-srv", "discovery-endpoints": // these cannot be combined with a list
+		return !s.HasPeers && !s.listsMembers()
 	}
 	return u.flag.Name == "initial-snapshot"
 }

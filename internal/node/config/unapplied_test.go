@@ -40,6 +40,9 @@ func expectStarts(t *testing.T, cases []sources) {
 const (
 	clientBlock = "client-transport-security:\n  cert-file: a\n"
 	peerBlock   = "peer-transport-security:\n  cert-file: a\n"
+	// These turn TLS on, so that the settings of a port matter.
+	clientHTTPS = "listen-client-urls: https://h:1\n" + clientBlock
+	peerHTTPS   = "listen-peer-urls: https://h:2\n" + peerBlock
 )
 
 func TestIgnoredProtectionPreventsTheStart(t *testing.T) {
@@ -63,9 +66,9 @@ func TestIgnoredProtectionPreventsTheStart(t *testing.T) {
 		{file: "crl-file: x", want: "the key crl-file on line 1"},
 		{file: "auth_token: jwt", want: "auth_token"},
 		{file: clientBlock + "  client_cert_auth: true", want: "client_cert_auth"},
-		{file: clientBlock + "  ca-file: a", want: "client-transport-security.ca-file"},
-		{file: clientBlock + "  ca-file: a\n  trusted-ca-file: b", want: "security.ca-file"},
-		{file: peerBlock + "  ca-file: a\ntrusted-ca-file: a", want: "ca-file"},
+		{file: clientHTTPS + "  ca-file: a", want: "client-transport-security.ca-file"},
+		{file: clientHTTPS + "  ca-file: a\n  trusted-ca-file: b", want: "security.ca-file"},
+		{file: peerHTTPS + "  ca-file: a\ntrusted-ca-file: a", want: "ca-file"},
 		{file: peerBlock + "  peer-client-cert-auth: true", want: "cert-auth"},
 
 		{file: clientBlock + "  initial-root-password: x", want: "security.initial-root-password"},
@@ -73,16 +76,16 @@ func TestIgnoredProtectionPreventsTheStart(t *testing.T) {
 		{file: "peer_transport_security: {allowed-cn: a}", want: "peer-transport-security.allowed-cn"},
 		{file: "name: a\n---\nzone: a\n---\naudit-log: a", want: "not in the first YAML document"},
 
-		{file: clientBlock + "client-transport-security: {}", want: "line 3 repeats"},
+		{file: clientHTTPS + "client-transport-security: {}", want: "line 4 repeats"},
 		{file: "strict-auth: true\nstrict-auth: false", want: "line 2 repeats strict-auth"},
 		{file: "client-crl-file: a\nclient-crl-file: b", want: "repeats client-crl-file"},
-		{file: clientBlock + "  trusted-ca-file: ''\ntrusted-ca-file: a", want: "overrides"},
+		{file: clientHTTPS + "  trusted-ca-file: ''\ntrusted-ca-file: a", want: "overrides"},
 		{args: "--strict-auth --strict-auth=false", want: "--strict-auth overrides"},
 		{args: "--strict-auth=false", env: "KVORUM_STRICT_AUTH=1", want: "KVORUM_STRICT_AUTH"},
 		{env: "KVORUM_PEER_CRL_FILE=a ETCD_PEER_CRL_FILE=b", want: "ETCD_PEER_CRL_FILE"},
 
-		{file: clientBlock, args: "--trusted-ca-file=a", want: "disables --trusted-ca-file"},
-		{file: "trusted-ca-file: old", args: "--trusted-ca-file=new", want: "disables"},
+		{file: clientHTTPS, args: "--trusted-ca-file=a", want: "disables --trusted-ca-file"},
+		{file: clientHTTPS + "trusted-ca-file: b", args: "--trusted-ca-file=a", want: "disables"},
 		{file: "name: a", env: "ETCD_CLIENT_CRL_FILE=x", want: "ETCD_CLIENT_CRL_FILE"},
 		{file: "strict-auth: false", env: "KVORUM_STRICT_AUTH=true", want: "KVORUM_STRICT_AUTH"},
 		{
@@ -93,14 +96,26 @@ func TestIgnoredProtectionPreventsTheStart(t *testing.T) {
 		{file: "trusted-ca-file: a\nclient_cert_auth: true", want: "client_cert_auth"},
 		{args: "--config=member.yml", want: "did you mean --config-file member.yml?"},
 
-		{env: "ETCD_CA_FILE=x", want: "did you mean KVORUM_TRUSTED_CA_FILE?"},
-		{env: "ETCD_TRUSTED_CA=x", want: "ETCD_TRUSTED_CA"},
+		{args: clientTLS, env: "ETCD_CA_FILE=x", want: "did you mean KVORUM_TRUSTED_CA_FILE?"},
+		{args: clientTLS, env: "ETCD_TRUSTED_CA=x", want: "ETCD_TRUSTED_CA"},
 		{env: "KVORUM_INITIAL_ROOT_PASWORD=x", want: "KVORUM_INITIAL_ROOT_PASWORD"},
 		{env: "KVORUM_INITIAL_ROOT_PASSWORD_FILE=x", want: "PASSWORD_FILE"},
 		{env: "ETCD_INITIAL_ROOT_PASSWORD=x", want: "ETCD_INITIAL_ROOT_PASSWORD"},
 		{env: "ETCD_CFG_CLIENT_CERT_AUTH=true", want: "ETCD_CFG_CLIENT_CERT_AUTH"},
-		{env: "ETCD_CFG_CLIENT_TRUSTED_CA_FILE=a", want: "KVORUM_TRUSTED_CA_FILE"},
+		{args: clientTLS, env: "ETCD_CFG_CLIENT_TRUSTED_CA_FILE=a", want: "KVORUM_TRUSTED_CA_FILE"},
+		{args: peerTLS, env: "ETCD_PEER_CA_FILE=x", want: "KVORUM_PEER_TRUSTED_CA_FILE"},
+		{args: peerTLS, env: "ETCD_CIPHER_SUITE=x", want: "ETCD_CIPHER_SUITE "},
+		{env: "ETCD_AUDIT_LOG_PATH=x", want: "KVORUM_AUDIT_LOG"},
+		{env: "KVORUM_ARCHIVE_URL=s3://b", want: "KVORUM_ARCHIVE_URL"},
+		{env: "KVORUM_STATEFULSET=a", want: "requires --discover"},
+		{
+			file: "name: a", env: "ETCD_LISTEN_CLIENT_URLS=https://h:1 ETCD_AUTO_TLS=true",
+			want: "disables ETCD_AUTO_TLS",
+		},
+		{file: "name: a", env: "ETCD_BCRYPT_COST=12", want: "disables ETCD_BCRYPT_COST"},
+		{file: "name: a", env: "ETCD_AUTH_TOKEN_TTL=60", want: "disables ETCD_AUTH_TOKEN_TTL"},
 
+		{env: "ETCD_DISCOVERY_SVR=example.test", want: "KVORUM_DISCOVERY_SRV"},
 		{file: "data_dir: /data", want: "data_dir"},
 		{file: "name: a", args: "--initial-cluster=a=http://a:1,b=http://b:1", want: "disables"},
 		{env: "KVORUM_JION=http://a:1", want: "KVORUM_JOIN"},
@@ -109,8 +124,8 @@ func TestIgnoredProtectionPreventsTheStart(t *testing.T) {
 
 func TestHarmlessIgnoredSettingsStart(t *testing.T) {
 	const (
-		clientTLS = "listen-client-urls: https://h:1\n" + clientBlock + "  key-file: k\n"
-		peerTLS   = "listen-peer-urls: https://h:2\n" + peerBlock + "  key-file: k\n"
+		clientTLS = clientHTTPS + "  key-file: k\n"
+		peerTLS   = peerHTTPS + "  key-file: k\n"
 	)
 	expectStarts(t, []sources{
 		{file: clientTLS + "  ca-file: a\n  trusted-ca-file: a"},
@@ -137,7 +152,30 @@ func TestHarmlessIgnoredSettingsStart(t *testing.T) {
 		{env: "KVORUM_ARCHIVE_SERVICE_HOST=a KVORUM_ARCHIVE_SERVICE_PORT_S3=1 KVORUM_PORT=a"},
 		{env: "KVORUM_WITNESS_PORT_2379_TCP=a KVORUM_WITNESS_PORT_2379_TCP_ADDR=a"},
 		{env: "ETCD_RELEASE_ARCHIVE=a ETCD_BACKUP_DIR=a KVORUM_ARCHIVE_ENABLED=no"},
+		{env: "ETCD_ARCHIVE_URI=a ETCD_ARCHIVE_URL=a ETCD_ARCHIVE_ROOT=a ETCD_WITNESS_HOST=a"},
+		{env: "ETCD_CA_FILE=a ETCD_CA_CERT_FILE=a ETCD_KEYFILE=a ETCD_PEER_CERT=a"},
+		{args: clientMTLS, env: "ETCD_CA_FILE=/on/the/host ETCD_PEER_CA_FILE=a"},
+		{args: "--initial-cluster=default=http://h:2", env: "ETCD_DISCOVERY_URL=a"},
+		// The value in use is the safer one.
+		{file: "name: a", env: "ETCD_BCRYPT_COST=4 ETCD_AUTH_TOKEN_TTL=3600"},
+		{file: peerTLS + "  insecure-skip-verify: true"},
 	})
+}
+
+func TestVariablesOfScriptsSetNoFlag(t *testing.T) {
+	for _, variable := range []string{
+		"ETCD_ARCHIVE=etcd-v3.5.21-linux-amd64.tar.gz", "ETCD_ARCHIVE=/tmp/etcd.zip",
+		"ETCD_JOIN=no", "ETCD_DISCOVER=true", "ETCD_STATEFULSET=etcd", "ETCD_TRANSPORT=https",
+	} {
+		cfg, err := sources{env: variable}.load(t)
+		if err != nil || cfg.Server.Archive != nil || cfg.HasPeers || cfg.Set != nil {
+			t.Errorf("%s has an effect (error %v)", variable, err)
+		}
+	}
+	cfg, err := sources{env: "ETCD_ARCHIVE=./a ETCD_JOIN=h:1"}.load(t)
+	if err != nil || cfg.Server.Archive == nil || !cfg.HasPeers {
+		t.Errorf("Kvorum's variables have no effect (error %v)", err)
+	}
 }
 
 func TestEditedProtectionIsReported(t *testing.T) {
