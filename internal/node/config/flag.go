@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/util/netutil"
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 // Kind is the type of a flag's value.
@@ -116,6 +117,9 @@ func (f *Flag) FitsAll() bool {
 	return f.Kind != URLs && f.Name != "name" && !strings.HasSuffix(f.Name, "-dir")
 }
 
+// nonblockingOutput matches a log output such as nonblock:stderr, and its options.
+var nonblockingOutput = textutil.Regexp(`(^|,)nonblock:(?://)?([^,?]+)[^,]*`)
+
 // normalize maps the alternative spellings that etcd accepts to the usual one.
 func (f *Flag) normalize(text string, d Dialect) string {
 	if f.Name == "log-level" {
@@ -125,6 +129,8 @@ func (f *Flag) normalize(text string, d Dialect) string {
 	}
 	if f.Name == "log-outputs" { // etcd's logger also takes a path as a URL
 		text = strings.ReplaceAll(text, "file:///", "/")
+		// RKE2's build of etcd has this scheme. Kvorum queues the lines for every output.
+		text = nonblockingOutput().ReplaceAllString(text, "$1$2")
 	}
 	emptyIsDefault := f.Name == "log-level" || f.Name == "log-format" ||
 		f.Name == "auto-compaction-mode" || d == Etcd && strings.HasSuffix(f.Name, "-urls")

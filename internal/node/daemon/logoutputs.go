@@ -76,7 +76,8 @@ func checkOutputs(outputs []string, rotation bool) error {
 			files++
 		}
 	}
-	if rotation && files != 1 {
+	// etcd starts with several streams and no file to rotate, but not with a single stream.
+	if rotation && (files > 1 || (files == 0 && len(outputs) == 1)) {
 		return usage.Errorf("--log-outputs requires a single file path when "+
 			"--enable-log-rotation is given, but lists %d", files)
 	}
@@ -90,10 +91,8 @@ func openLogFile(path string, f *config.Config, open openFunc) (io.WriteCloser, 
 		if err := json.Unmarshal([]byte(f.Text("log-rotation-config-json")), file); err != nil {
 			return nil, usage.Errorf("--log-rotation-config-json: %w", err)
 		}
-		if file.MaxSize < 0 || file.MaxAge < 0 || file.MaxBackups < 0 {
-			return nil, usage.Errorf("--log-rotation-config-json: maxsize, maxage and maxbackups " +
-				"must not be negative")
-		}
+		// A negative size would fail every write. The other limits are off unless they are positive.
+		file.MaxSize = max(file.MaxSize, 0)
 		file.Filename = path
 		return file, nil
 	}

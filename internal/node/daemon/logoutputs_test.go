@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"bytes"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -21,6 +22,7 @@ func logFlags(t *testing.T, args ...string) *config.Config {
 
 func TestLogOutputs(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "log")
+	t.Chdir(t.TempDir()) // an unrecognized output would become a file
 	var out, errOut bytes.Buffer
 	for _, c := range []struct{ outputs, level, out, errOut, file string }{
 		{"default", "info", "", "iw", ""},
@@ -28,6 +30,8 @@ func TestLogOutputs(t *testing.T) {
 		{"stderr," + path, "info", "", "iw", "iw"},
 		{path + ",stdout", "fatal", "", "", "iw"},
 		{"systemd/journal", "debug", "", "diw", "iw"},
+		{"nonblock:stderr", "info", "", "iw", "iw"},
+		{"nonblock:stdout?timeout=1s,nonblock:" + path, "warn", "w", "", "iw"},
 	} {
 		out.Reset()
 		errOut.Reset()
@@ -76,6 +80,23 @@ func TestLogRotation(t *testing.T) {
 	}
 }
 
+func TestLogRotationThatEtcdAccepts(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, outputs := range []string{"stderr,stdout", "log"} {
+		flags := logFlags(t, "--log-outputs="+outputs, "--enable-log-rotation",
+			`--log-rotation-config-json={"maxsize":-1,"maxage":-1,"maxbackups":-1}`)
+		log, closeLogs, err := openLogs(flags, Streams{Out: io.Discard, ErrOut: io.Discard})
+		if err != nil {
+			t.Fatalf("%s: %v", outputs, err)
+		}
+		log.Info("a line")
+		closeLogs()
+	}
+	if text, err := os.ReadFile("log"); !strings.Contains(string(text), "a line") {
+		t.Errorf("the file has %q (%v)", text, err)
+	}
+}
+
 func TestLogOutputsAreChecked(t *testing.T) {
 	many := make([]string, maxLogOutputs+1)
 	for i := range many {
@@ -89,10 +110,6 @@ func TestLogOutputsAreChecked(t *testing.T) {
 		{
 			`--enable-log-rotation --log-outputs=a --log-rotation-config-json={"maxsize":"x"}`,
 			"--log-rotation-config-json",
-		},
-		{
-			`--enable-log-rotation --log-outputs=a --log-rotation-config-json={"maxage":-1}`,
-			"must not be negative",
 		},
 		{"--log-outputs=gone/log", "no such file"},
 	} {
