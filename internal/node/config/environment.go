@@ -143,6 +143,9 @@ func (s *settings) setFromVariable(variable, name, text string) error {
 	if err := s.set(name, variable, text, fromEnvironment); err != nil {
 		return fmt.Errorf("environment: %w", err)
 	}
+	if !s.has(name) { // the flag is also set under its other name
+		return nil
+	}
 	s.notices = append(s.notices, Notice{Message: "recognized and used environment variable",
 		Attributes: []any{"variable-name", variable, "variable-value", redacted(name, text)}})
 	return nil

@@ -356,7 +356,7 @@ func (s *settings) setNode(name, as string, node *yaml.Node) error {
 	case Bool:
 		text = yamlBool(text)
 	case Duration:
-		text, err = f.fileDuration(text)
+		text, err = s.fileDuration(f, text)
 		if err != nil {
 			return fmt.Errorf("%s: %w", as, err)
 		}

@@ -43,6 +43,8 @@ func TestStartsWhereEtcdStarts(t *testing.T) {
 		{file: "listen-client-urls: http://127.0.0.1:1", warning: "advertising the default"},
 		{file: "initial-cluster: default=http://localhost:2380\ndiscovery-srv: example.test"},
 		{file: "proxy: off"},
+		{file: "proxy: http://proxy.test:3128\ndiscovery: static", warning: "no longer supported"},
+		{file: "discovery: https://discovery.test/id\ninitial-cluster: default=http://h:2"},
 	} {
 		_, warnings, err := load(t, c.args, c.file)
 		if err != nil || !strings.Contains(warnings, c.warning) {
@@ -70,7 +72,10 @@ func TestBootstrapSettingsOnlyMatterWithoutData(t *testing.T) {
 		"--initial-cluster=a=10.0.0.1":          "--initial-cluster",
 		"--discovery=https://discovery.test/id": "v2 API",
 		"--proxy=on":                            "v2 API",
+		"--proxy=readonly":                      "v2 API",
 		"--name=a,b":                            "--name",
+
+		"--discovery=http://h/id --initial-cluster=default=http://localhost:2380": "v2 API",
 	} {
 		if _, _, err := load(t, args+" --data-dir="+started, ""); err != nil {
 			t.Errorf("%s with data: %v", args, err)

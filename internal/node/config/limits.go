@@ -12,8 +12,9 @@ import (
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
-// This file rejects values that have the right type but cannot work. Most of them were written in
-// another unit than the flag has.
+// This file handles values that have the right type but cannot work. Most of them were written in
+// another unit than the flag has. etcd starts with them, so they are errors only for a protection,
+// or for one of Kvorum's own flags.
 
 const (
 	// minInterval is the shortest timeout, and the shortest interval of a periodic task.
@@ -34,9 +35,15 @@ var thresholdFlags = []string{
 	"watch-progress-notify-interval",
 }
 
+// rejectsShortDuration reports whether a duration that is too short to work is an error.
+func (f *Flag) rejectsShortDuration() bool {
+	// The default of --corrupt-check-time would turn the requested check off.
+	return f.Group == Own || f.Name == "corrupt-check-time"
+}
+
 // fileDuration converts a duration in a configuration file, where etcd reads a number as
 // nanoseconds.
-func (f *Flag) fileDuration(text string) (string, error) {
+func (s *settings) fileDuration(f *Flag, text string) (string, error) {
 	nanoseconds, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
 		return text, nil //nolint:nilerr // Flag.check validates a duration with a unit
@@ -46,11 +53,22 @@ func (f *Flag) fileDuration(text string) (string, error) {
 		least = time.Millisecond
 	}
 	d := time.Duration(nanoseconds)
-	if d > 0 && d < least && f.NoEffect == "" {
-		return "", fmt.Errorf("%s has no unit, so it means %v: add one, as in %[1]ss or %[1]sms",
-			text, d)
+	if d <= 0 || d >= least || f.NoEffect != "" {
+		return d.String(), nil
 	}
-	return d.String(), nil
+
+	problem := fmt.Errorf("%s has no unit, so it means %v: add one, as in %[1]ss or %[1]sms",
+		text, d)
+	if f.rejectsShortDuration() {
+		return "", problem
+	}
+	used := f.Default
+	if slices.Contains(thresholdFlags, f.Name) {
+		used = d.String()
+	}
+	s.warn("the configuration file has an implausibly short duration", "key", f.Name,
+		"using", used, "error", problem.Error())
+	return used, nil
 }
 
 // minQuotaBytes catches a quota that was meant in MiB or GiB. It is below the size of an empty
@@ -73,35 +91,39 @@ func (c *Config) checkLimits() error {
 		return usage.Errorf("invalid --remove-dead-after %v: use at least 10s, or 0s to disable "+
 			"it", c.Duration("remove-dead-after"))
 	}
-	return cmp.Or(c.checkIntervals(), c.checkValidity(), c.checkEtcdVersion())
+	return cmp.Or(c.checkValidity(), c.checkEtcdVersion())
 }
 
 // checkValidity is here because the startup checks generate no certificate.
 func (c *Config) checkValidity() error {
-	generates := func(port, urls string) bool {
-		return c.Bool(port+"auto-tls") && c.Text(port+"cert-file") == "" &&
-			strings.Contains(c.Text(urls), "s://")
+	generates := func(port string) bool {
+		return c.Bool(port+"auto-tls") && c.Text(port+"cert-file") == ""
 	}
 	years := c.Number("self-signed-cert-validity")
-	if (years < 1 || years > maxValidYears) &&
-		(generates("", "listen-client-urls") || generates("peer-", "listen-peer-urls")) {
+	if years < 1 && (generates("") || generates("peer-")) {
 		return usage.Errorf("invalid --self-signed-cert-validity %d: must be from 1 to %d (years)",
 			years, maxValidYears)
 	}
 	return nil
 }
 
-func (c *Config) checkIntervals() error {
-	for i := range table {
-		f := &table[i]
-		if f.Kind != Duration || f.NoEffect != "" || slices.Contains(thresholdFlags, f.Name) {
-			continue
-		}
-		if d := c.Duration(f.Name); d > 0 && d < minInterval {
-			return usage.Errorf("--%s %v is too short to work: specify a longer duration, such "+
-				"as 30s", f.Name, d)
-		}
+// checkInterval handles a duration with a unit that is too short to work. It replaces the value, so
+// it must run within Load.
+func (c *Config) checkInterval(f *Flag) error {
+	if f.Kind != Duration || f.NoEffect != "" || slices.Contains(thresholdFlags, f.Name) {
+		return nil
 	}
+	d := c.Duration(f.Name)
+	if d <= 0 || d >= minInterval {
+		return nil
+	}
+	if f.rejectsShortDuration() {
+		return usage.Errorf("--%s %v is too short to work: specify a longer duration, such as 30s",
+			f.Name, d)
+	}
+	c.Warn("ignoring a duration that is too short to work; using the default", "flag", f.Name,
+		"value", d.String(), "default", f.Default)
+	c.values[f.Name] = value{text: f.Default}
 	return nil
 }
 

@@ -203,6 +203,9 @@ func (c *Config) finish() error {
 			c.values[f.Name] = value{text: f.Default}
 			continue
 		}
+		if err := c.checkInterval(f); err != nil {
+			return err
+		}
 		if text, ok := deprecated[f.Name]; ok {
 			c.Warn(text)
 		}
@@ -225,9 +228,8 @@ func (c *Config) addGates(given *settings) error {
 	}
 	for _, old := range given.gates {
 		if _, both := set[old.gate]; both {
-			return fmt.Errorf("cannot specify both flags: --%s=%s and --feature-gates=%s=%t at "+
-				"the same time, please just use --feature-gates=%s=%t",
-				old.name, old.text, old.gate, set[old.gate], old.gate, set[old.gate])
+			c.Warn("flag is ignored because --feature-gates overrides it", "flag", old.name)
+			continue
 		}
 		text = strings.Trim(text+","+old.gate+"="+old.text, ",")
 	}
@@ -398,7 +400,8 @@ func lookUp(environment []string, name string) string {
 // messages, such as --name or ETCD_NAME.
 func (s *settings) set(name, as, text string, from source) error {
 	if _, ok := removedFlags[name]; ok {
-		return s.setRemoved(name, as, text)
+		s.setRemoved(name, text)
+		return nil
 	}
 	if gate, ok := experimentalGates[name]; ok {
 		if _, err := strconv.ParseBool(text); err != nil {
@@ -436,9 +439,14 @@ func (s *settings) set(name, as, text string, from source) error {
 		s.list = append(s.list, setting{name, text, from, given})
 		return nil
 	}
-	if old.as != given {
-		return bothSpellings(old.as, given, name)
+	// A template for several versions of etcd has both names of a flag. Within one source, the
+	// current name wins, as in etcd 3.7. Otherwise, the source that was read first does.
+	if old.as != given && (given != name || old.from != from) {
+		s.warn("setting is ignored because the flag is also set under its other name",
+			"setting", as, "flag", old.as)
+		return nil
 	}
+	old.as = given
 	s.noteReplaced(name, old.text, as+" overrides another value for "+name)
 	old.text = text
 	return nil
@@ -456,15 +464,6 @@ func (s *settings) has(name string) bool {
 	}
 	_, removed := s.removed[name]
 	return removed || slices.ContainsFunc(s.gates, func(g oldGate) bool { return g.name == name })
-}
-
-func bothSpellings(a, b, name string) error {
-	old := a
-	if old == name {
-		old = b
-	}
-	return fmt.Errorf("cannot set --%s and --%s at the same time, please use --%s only", old, name,
-		name)
 }
 
 // LoadFlags reads a member's flags from args, the process's environment and the configuration file.

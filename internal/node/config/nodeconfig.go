@@ -39,8 +39,8 @@ const (
 	maxElectionMillis = 50000
 	// maxLeaderPriority limits --leader-priority.
 	maxLeaderPriority = 1000
-	// maxRetentionHours limits an --auto-compaction-retention without a unit to one year. A larger
-	// number was meant as revisions or seconds.
+	// maxRetentionHours is the highest plausible --auto-compaction-retention without a unit, one
+	// year. A larger number was meant as revisions or seconds.
 	maxRetentionHours = 366 * 24
 )
 
@@ -184,7 +184,7 @@ func (s *builder) checkFirstStart() error {
 		s.flags.Dialect() == Serve && strings.ContainsAny(name, `/\`) {
 		return usage.Errorf("invalid --name %q: must not contain =, commas or slashes", name)
 	}
-	if err := s.flags.CheckFirstStart(); err != nil {
+	if err := s.checkV2Settings(); err != nil {
 		return &usage.Error{Err: err}
 	}
 	return nil
@@ -342,33 +342,33 @@ func (s *builder) addSettings() error {
 // revisions in revision mode.
 func (s *builder) addCompaction(mode, retention string) error {
 	t := &s.Server.Tuning
-	number, err := strconv.ParseInt(retention, 10, 64)
+	number, numberErr := strconv.ParseInt(retention, 10, 64)
+	period, periodErr := time.ParseDuration(retention)
+	isNumber := numberErr == nil
 	switch {
-	case retention == "" || err == nil && number == 0:
-	case err == nil && number < 0:
+	case retention == "":
+	case isNumber && number < 0:
 		return usage.Errorf("invalid --auto-compaction-retention %s: must not be negative",
 			retention)
-	case mode == "revision" && err == nil:
+	case isNumber && mode == "revision":
 		t.CompactionRevisions = number
-	case mode == "periodic" && err == nil && number > maxRetentionHours:
-		return usage.Errorf("--auto-compaction-retention %d means hours, which is more than a "+
-			"year: add a unit, or set --auto-compaction-mode revision", number)
-	case mode == "periodic" && err == nil:
-		t.CompactionPeriod = time.Duration(number) * time.Hour
-	case mode == "periodic":
-		period, err := time.ParseDuration(retention)
-		if err != nil || period < 0 {
-			return usage.Errorf("invalid --auto-compaction-retention %q: expected a duration "+
-				"such as 90m, or a number of hours", retention)
+	case isNumber:
+		if number > maxRetentionHours {
+			s.flags.Warn("--auto-compaction-retention means hours, and exceeds a year: add a "+
+				"unit, or set --auto-compaction-mode revision", "value", number)
 		}
+		t.CompactionPeriod = time.Duration(min(number, maxDays*24)) * time.Hour
+	case periodErr != nil:
+		return usage.Errorf("invalid --auto-compaction-retention %q: expected a duration such as "+
+			"90m, or a number of hours or revisions", retention)
+	case period > 0 && mode == "periodic":
 		t.CompactionPeriod = period
-	default:
-		// etcd reads a duration as one revision per nanosecond, and so never compacts.
-		if period, err := time.ParseDuration(retention); err != nil || period != 0 {
-			return usage.Errorf("invalid --auto-compaction-retention %q: expected a number of "+
-				"revisions, because --auto-compaction-mode is %s; for a duration, set the mode "+
-				"to periodic", retention, mode)
-		}
+	case period != 0:
+		// In revision mode, etcd reads a duration as one revision per nanosecond, and so never
+		// compacts. A guess at the intended retention could discard history that clients need.
+		s.flags.Warn("automatic compaction is off: set --auto-compaction-retention to a number "+
+			"of revisions in revision mode, or to a positive duration in periodic mode",
+			"value", retention, "mode", mode)
 	}
 	return nil
 }
@@ -583,6 +583,12 @@ func (s *builder) listsMembers() bool {
 		return false
 	}
 	return f.Given("initial-cluster") && text != ""
+}
+
+// excludesDiscovery reports whether the operator has listed the members, so that an ignored
+// discovery setting cannot have been meant to find them. The list of a sample file does not count.
+func (s *builder) excludesDiscovery() bool {
+	return s.listsMembers() && s.flags.Text("initial-cluster") != Lookup("initial-cluster").Default
 }
 
 // listedMembers parses --initial-cluster. It returns nil if the list is not used.

@@ -46,7 +46,7 @@ var ignoredKeys = map[string]bool{
 }
 
 // removedFlags are the flags of etcd 3.5 and 3.6 that 3.7 no longer has. They all belong to
-// the v2 API. Only their syntax is defined here; a Text accepts any value.
+// the v2 API. They accept any value, and a Bool needs none.
 var removedFlags = map[string]Flag{
 	"enable-v2": {Kind: Bool}, "experimental-enable-v2v3": {},
 	"discovery": {}, "discovery-proxy": {},
@@ -54,16 +54,11 @@ var removedFlags = map[string]Flag{
 	"proxy-dial-timeout": {}, "proxy-write-timeout": {}, "proxy-read-timeout": {},
 }
 
-func (s *settings) setRemoved(name, as, text string) error {
-	f := removedFlags[name]
-	if err := f.check(text); err != nil {
-		return fmt.Errorf("invalid value %q for %s: %w", text, as, err)
-	}
+func (s *settings) setRemoved(name, text string) {
 	if s.removed == nil {
 		s.removed = make(map[string]string)
 	}
 	s.removed[name] = text
-	return nil
 }
 
 func (c *Config) warnOfRemoved() {
@@ -79,16 +74,18 @@ func (c *Config) warnOfRemoved() {
 	}
 }
 
-// CheckFirstStart rejects the etcd v2 settings (proxy and discovery) that take effect on a first
+// checkV2Settings rejects the etcd v2 settings (proxy and discovery) that take effect on a first
 // start. Ignoring them would bootstrap an unintended single-member cluster. Once the data directory
 // holds a member, etcd ignores them too.
-func (c *Config) CheckFirstStart() error {
-	if mode := c.removed["proxy"]; mode != "" && mode != "off" && mode != "false" {
+func (s *builder) checkV2Settings() error {
+	// etcd 3.7 ignores both variables, so scripts may use them for other values.
+	mode, url := s.flags.removed["proxy"], s.flags.removed["discovery"]
+	if mode == "readonly" || yamlBool(mode) == "true" {
 		return fmt.Errorf("the proxy setting is %q, but Kvorum has no proxy for the v2 API: "+
 			"remove the setting to run a member, or forward v3 clients with "+
 			"`kvorum etcd gateway start --endpoints HOST:2379`", mode)
 	}
-	if url := c.removed["discovery"]; url != "" {
+	if strings.Contains(url, "://") && !s.excludesDiscovery() {
 		return fmt.Errorf("the discovery setting is %q, but Kvorum does not support discovery "+
 			"through the v2 API: replace it with --initial-cluster, or with "+
 			"--discovery-endpoints and --discovery-token", url)

@@ -18,11 +18,17 @@ import (
 // addTLS reads the TLS flags that apply to both the client and the peer URLs, or that are inverted.
 func (s *builder) addTLS() {
 	f := s.flags
+	years := f.Int("self-signed-cert-validity")
+	if years > maxValidYears { // probably meant as days, but etcd starts
+		f.Warn("--self-signed-cert-validity is in years; using the maximum", "value", years,
+			"maximum", maxValidYears)
+		years = maxValidYears
+	}
 	for _, t := range []*node.TLS{&s.ClientTLS, &s.PeerTLS} {
 		t.Options.CipherSuites = f.List("cipher-suites")
 		t.Options.MinVersion = f.Text("tls-min-version")
 		t.Options.MaxVersion = f.Text("tls-max-version")
-		t.ValidYears = f.Int("self-signed-cert-validity")
+		t.ValidYears = years
 	}
 	s.PeerTLS.Options.CheckAddress = !f.Bool("peer-skip-client-san-verification")
 }

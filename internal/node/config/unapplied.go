@@ -174,8 +174,8 @@ func (s *builder) misplacesData(u unappliedSetting) bool {
 		return !s.HasPeers && strings.Contains(u.text, ",")
 	case "join":
 		return !s.HasPeers
-	case "discovery-srv", "discovery-endpoints": // these cannot be combined with a list
-		return !s.HasPeers && !s.listsMembers()
+	case "discovery-srv", "discovery-endpoints":
+		return !s.HasPeers && !s.excludesDiscovery()
 	}
 	return u.flag.Name == "initial-snapshot"
 }
