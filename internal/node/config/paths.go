@@ -19,21 +19,33 @@ func (c *Config) MapPaths(translate func(path string) string) {
 		if name == "data-dir" && v.text == "" && c.dialect == Etcd {
 			v.text = c.Text("name") + ".etcd"
 		}
-		switch {
-		case v.text == "":
-		case strings.HasSuffix(name, "-file"), strings.HasSuffix(name, "-dir"), name == "archive-key":
-			v.text = translate(v.text)
-		case name == "auth-token", name == "audit-log", name == "log-outputs":
-			items := strings.Split(v.text, ",")
-			for i, item := range items {
-				key := tokenKeyOption().FindString(item)
-				isLogFile := name != "auth-token" && !logStream().MatchString(item)
-				if key != item && (key != "" || isLogFile) {
-					items[i] = key + translate(item[len(key):])
-				}
-			}
-			v.text = strings.Join(items, ",")
-		}
+		v.text = mapPathsOf(name, v.text, translate)
 		c.values[name] = v
 	}
+	// An ignored setting is harmless if it repeats the value in use, so the two must stay equal.
+	for i, u := range c.unapplied {
+		if u.flag != nil {
+			c.unapplied[i].text = mapPathsOf(u.flag.Name, u.text, translate)
+		}
+	}
+}
+
+// mapPathsOf translates the paths in the value of a flag.
+func mapPathsOf(name, text string, translate func(path string) string) string {
+	switch {
+	case text == "":
+	case strings.HasSuffix(name, "-file"), strings.HasSuffix(name, "-dir"), name == "archive-key":
+		return translate(text)
+	case name == "auth-token", name == "audit-log", name == "log-outputs":
+		items := strings.Split(text, ",")
+		for i, item := range items {
+			key := tokenKeyOption().FindString(item)
+			isLogFile := name != "auth-token" && !logStream().MatchString(item)
+			if key != item && (key != "" || isLogFile) {
+				items[i] = key + translate(item[len(key):])
+			}
+		}
+		return strings.Join(items, ",")
+	}
+	return text
 }

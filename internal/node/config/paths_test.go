@@ -21,3 +21,18 @@ func TestMapPaths(t *testing.T) {
 		}
 	}
 }
+
+func TestMappedDuplicateStaysHarmless(t *testing.T) {
+	const file = clientHTTPS + "  key-file: k\n  ca-file: /ca\n  trusted-ca-file: /ca"
+	flags, err := Load(Input{
+		Arguments: []string{"--config-file=f"},
+		ReadFile:  func(string) ([]byte, error) { return []byte(file), nil },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	flags.MapPaths(func(path string) string { return "/host" + path })
+	if _, err := NodeConfig(flags); err != nil {
+		t.Error(err)
+	}
+}
