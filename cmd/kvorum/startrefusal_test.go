@@ -99,6 +99,30 @@ func TestBitnamiRestoreStopsOnlyABootstrap(t *testing.T) {
 	withData.start(t)
 }
 
+func TestCheckConfigReadsTheEnvironmentAsSystemd(t *testing.T) {
+	if runInSubprocess(t) {
+		return
+	}
+	dir := t.TempDir()
+	s, _ := newMember(t, dir, "a")
+	check := func(content string) []string {
+		path := filepath.Join(dir, "environment")
+		must(t)(nil, os.WriteFile(path, []byte(content), 0o600))
+		return slices.Insert(s.checkConfig(), 2, "--env-file="+path)
+	}
+	const restricted = "ETCD_CLIENT_CERT_AUTH=true\r\n"
+	expect(t, 1, check("[security]\r\n"+restricted), "no client URL uses TLS")
+	expect(t, 0, check("export "+restricted), "line 1: systemd ignores")
+	expect(t, 0, check("\ufeff"+restricted), "byte order mark")
+	expect(t, 1, check("export ETCD_AUTO_TLS=true\n"+restricted), "line 1: systemd ignores")
+
+	t.Setenv("AWS_ACCESS_KEY_ID", "id")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+	t.Setenv("AWS_CA_BUNDLE", "") // restored after the command has set it
+	archive := "KVORUM_ARCHIVE=s3://bucket?region=r&endpoint=http://" + freeAddress(t)
+	expect(t, 1, check(archive+"\nAWS_CA_BUNDLE=missing.pem"), "missing.pem")
+}
+
 // TestRefusalLeavesEtcdsData uses settings that only a running member needs.
 func TestRefusalLeavesEtcdsData(t *testing.T) {
 	for flag, want := range map[string]string{

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
+
 	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
 )
@@ -126,15 +128,15 @@ func TestManifest(t *testing.T) {
 }
 
 func TestEnvironmentFile(t *testing.T) {
-	pairs, err := parseEnvironment("# c\nA=1\nexport B=\"x y\"\nA='2'\nC=a\\\nb\n")
-	match(t, fmt.Sprintf("%q %v", pairs, err), `^\["B=x y" "A=2" "C=ab"\] <nil>`)
-	_, err = parseEnvironment("A=1\nB")
-	match(t, fmt.Sprint(err), "line 2")
-
-	for _, marked := range []string{"\ufeffA=1\n", "\xff\xfeA\x00=\x001\x00"} {
-		_, err = ReadEnvironmentFile(write(t, filepath.Join(t.TempDir(), "etcd.env"), marked))
-		match(t, fmt.Sprint(err), "byte order mark")
+	const content = "[member]\nETCD_ENABLE_V2=true\nexport ETCD_FORCE_NEW_CLUSTER=true\n"
+	c := migrateCheckCommand{envFile: write(t, filepath.Join(t.TempDir(), "etcd.env"), content)}
+	source, err := c.givenSource(new(cobra.Command), nil)
+	if err != nil {
+		t.Fatal(err)
 	}
+	var f migration.Findings
+	checkFlags(&f, source)
+	match(t, text(f), `(?s)warning .*etcd.env: line 3: systemd ignores.*flags +ok.*v2 API`)
 }
 
 func TestProcess(t *testing.T) {
@@ -166,12 +168,11 @@ func TestProcess(t *testing.T) {
 
 func FuzzSources(f *testing.F) {
 	f.Add(manifest)
-	f.Add("A='1'\n")
 	f.Fuzz(func(t *testing.T, input string) {
-		pairs, _ := parseEnvironment(input)
+		var pairs []string
 		if s, err := parseManifest([]byte(input)); err == nil {
 			s.path("/var/lib/etcd")
-			pairs = append(pairs, s.Environment...)
+			pairs = s.Environment
 		}
 		for _, pair := range pairs {
 			if !strings.Contains(pair, "=") {

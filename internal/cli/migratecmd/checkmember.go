@@ -58,6 +58,9 @@ func observeMember(
 // checkFlags validates the settings as "kvorum etcd" would. It returns nil if they are invalid.
 func checkFlags(f *migration.Findings, source *Source) (*config.Config, *node.Config) {
 	const check = "flags"
+	for _, note := range source.Notes {
+		f.Add(check, migration.Warning, "%s", note)
+	}
 	var readErr error
 	flags, err := config.Load(config.Input{
 		Dialect: config.Etcd, Arguments: source.Arguments, Environment: source.Environment,

@@ -90,7 +90,7 @@ but some items could not be checked.`,
 	f.StringVar(&c.manifest, "manifest", "", "read the flags from this static pod manifest")
 	f.StringVar(&c.configFile, "config-file", "", "read the flags from etcd's configuration file")
 	f.StringVar(&c.envFile, "env-file", "",
-		"read ETCD_ variables from this file instead of the environment")
+		"read ETCD_ variables from this systemd EnvironmentFile instead of the environment")
 	f.StringVar(&c.memory, "memory-limit", "",
 		"memory that the member may use, such as 8GiB (default: from the process or the manifest)")
 	return cmd
@@ -156,13 +156,18 @@ func (c *migrateCheckCommand) givenSource(
 	}
 	if c.envFile != "" {
 		source.Origin = c.envFile
-		source.Environment, err = ReadEnvironmentFile(c.envFile)
+		file, err := ReadEnvironmentFile(c.envFile)
+		if err != nil {
+			return nil, err
+		}
+		source.Environment = file.Pairs
+		source.Notes = file.Notes
 	}
 	if c.configFile != "" {
 		source.Origin = c.configFile
 		source.Arguments = append(args, "--config-file="+c.configFile)
 	}
-	return source, err
+	return source, nil
 }
 
 func newMigrateStatusCommand() *cobra.Command {

@@ -1,7 +1,6 @@
 package migratecmd
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -30,6 +29,8 @@ type Source struct {
 	Origin string
 	// Arguments follow the program's name. Environment holds NAME=value pairs.
 	Arguments, Environment []string
+	// Notes describe the lines of an environment file that may not have their intended effect.
+	Notes []string
 	// MemoryBytes is the memory that the member may use, or 0 if that is unknown.
 	MemoryBytes int64
 	// hostPath translates a path of the member to a path of this process. It may be nil.
@@ -45,33 +46,20 @@ func (s *Source) path(name string) string {
 
 func readSource(name string) ([]byte, error) { return bounded.ReadFile(name, maxSourceBytes) }
 
-// ReadEnvironmentFile reads NAME=value lines, as in a systemd EnvironmentFile.
-func ReadEnvironmentFile(name string) ([]string, error) {
+// ReadEnvironmentFile reads a systemd EnvironmentFile. Each note starts with the file's name.
+func ReadEnvironmentFile(name string) (envfile.Environment, error) {
 	data, err := readSource(name)
 	if err != nil {
-		return nil, err
+		return envfile.Environment{}, err
 	}
-	// systemd drops the variable after the mark, so a check of the decoded file could mislead.
-	if !bytes.Equal(textutil.DecodeBOM(data), data) {
-		return nil, fmt.Errorf("%s starts with a byte order mark, which systemd does not skip: "+
-			"save it as UTF-8 without the mark", name)
-	}
-	pairs, err := parseEnvironment(string(data))
+	environment, err := envfile.ParseSystemd(string(data))
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
+		return envfile.Environment{}, fmt.Errorf("%s: %w", name, err)
 	}
-	return pairs, nil
-}
-
-func parseEnvironment(text string) (pairs []string, err error) {
-	variables, err := envfile.Parse(text, envfile.Systemd)
-	for _, v := range variables {
-		pairs = slices.DeleteFunc(pairs, func(earlier string) bool {
-			return strings.HasPrefix(earlier, v.Name+"=")
-		})
-		pairs = append(pairs, v.Name+"="+v.Value)
+	for i, note := range environment.Notes {
+		environment.Notes[i] = name + ": " + note
 	}
-	return pairs, err
+	return environment, nil
 }
 
 // FindProcess returns the ID of the only process named etcd. root is the root of the file system.

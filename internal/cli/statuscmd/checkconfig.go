@@ -2,8 +2,10 @@ package statuscmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -11,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/migratecmd"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/node/daemon"
+	"github.com/kvorum/kvorum/internal/util/envfile"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -40,14 +43,27 @@ Run the command on the member's machine, as the user of the service. The member 
 			return cmdutil.ExactArgs("FILE")(cmd, files)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			in, err := memberInput(cmd, args, envFile)
+			in, err := memberInput(cmd, args)
 			if err != nil {
 				return err
 			}
+			var file envfile.Environment
+			if cmd.Flags().Changed("env-file") {
+				file, err = loadEnvironmentFile(envFile)
+				if err != nil {
+					return err
+				}
+			}
+			in.Environment = file.Pairs
 			notes, err := checkConfig(cmd.Context(), in)
 			if err != nil { // without %w, because a failed check is not a usage error
-				return cmdutil.HintedError{Err: fmt.Errorf("check config: %v", err)}
+				// A line that systemd ignores may be the cause.
+				causes := append([]string{err.Error()}, file.Notes...)
+				return cmdutil.HintedError{
+					Err: fmt.Errorf("check config: %s", strings.Join(causes, "; ")),
+				}
 			}
+			notes = append(file.Notes, notes...)
 			out := cmd.OutOrStdout()
 			if output.JSON() {
 				return terminal.PrintJSON(out,
@@ -66,7 +82,7 @@ Run the command on the member's machine, as the user of the service. The member 
 	}
 	output.Add(cmd)
 	cmd.Flags().StringVar(&envFile, "env-file", "",
-		"file with the member's environment variables, as NAME=value lines")
+		"file with the member's environment variables, as a systemd EnvironmentFile")
 	return cmd
 }
 
@@ -78,9 +94,9 @@ func splitAtDash(cmd *cobra.Command, args []string) (before, after []string) {
 	return args, nil
 }
 
-// memberInput returns what the member would read. The variables of this shell, such as those of
-// admin.env, are not the service's.
-func memberInput(cmd *cobra.Command, args []string, envFile string) (in config.Input, err error) {
+// memberInput returns the member's command line. It has no environment, because the variables of
+// this shell, such as those of admin.env, are not the service's.
+func memberInput(cmd *cobra.Command, args []string) (in config.Input, err error) {
 	files, flags := splitAtDash(cmd, args)
 	if len(flags) > 0 && (flags[0] == cmdutil.EtcdName || flags[0] == "serve") {
 		if flags[0] == cmdutil.EtcdName {
@@ -95,10 +111,19 @@ func memberInput(cmd *cobra.Command, args []string, envFile string) (in config.I
 		flags = append(flags, "--config-file="+file)
 	}
 	in.Arguments = flags
-	if cmd.Flags().Changed("env-file") {
-		in.Environment, err = migratecmd.ReadEnvironmentFile(envFile)
+	return in, nil
+}
+
+// loadEnvironmentFile reads the member's variables. It also sets those of the AWS SDK, which reads
+// only the environment of the process, so that the archive is checked as the member would reach it.
+func loadEnvironmentFile(name string) (envfile.Environment, error) {
+	file, err := migratecmd.ReadEnvironmentFile(name)
+	for _, pair := range file.Pairs {
+		if variable, value, _ := strings.Cut(pair, "="); strings.HasPrefix(variable, "AWS_") {
+			err = errors.Join(err, os.Setenv(variable, value))
+		}
 	}
-	return in, err
+	return file, err
 }
 
 func checkConfig(ctx context.Context, in config.Input) (notes []string, err error) {

@@ -59,7 +59,7 @@ func decodeEnv(w *window) (File, error) {
 	if len(w.text) > maxEnvBytes {
 		return File{}, fmt.Errorf("a .env file is limited to %d MiB; split it", maxEnvBytes>>20)
 	}
-	variables, err := envfile.Parse(string(w.text), envfile.Compose)
+	variables, err := envfile.Parse(string(w.text))
 	if err != nil {
 		return File{}, err
 	}

@@ -16,16 +16,6 @@ type Variable struct {
 	Line        int
 }
 
-// Dialect selects the program whose rules apply.
-type Dialect int
-
-const (
-	// Compose allows a comment after a value.
-	Compose Dialect = iota
-	// Systemd has no such comments, and continues a line that ends with a backslash.
-	Systemd
-)
-
 const (
 	namePattern = `[\w.-]+`
 	// unquotedCharacters have no special meaning in a value, even for a shell.
@@ -39,9 +29,6 @@ var (
 	// receives one assignment at a time.
 	assignment = textutil.Regexp(`^[ \t]*(?:export[ \t]+)?(` + namePattern + `)[ \t]*=` +
 		`(?s:[ \t]*("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'))?(.*)\n?`)
-	// As in a shell, a backslash escapes any character, but only four within double quotes.
-	systemdEscape       = textutil.Regexp(`\\(.)`)
-	systemdQuotedEscape = textutil.Regexp(`\\(["\\$\x60])`)
 )
 
 // StartsWithAssignment reports whether text starts with NAME=.
@@ -49,15 +36,12 @@ func StartsWithAssignment(text string) bool { return assignment().MatchString(te
 
 // Parse returns the variables in the order of the file, including those that are set twice. An
 // error names the line, but never a value, which may be a secret.
-func Parse(text string, dialect Dialect) ([]Variable, error) {
+func Parse(text string) ([]Variable, error) {
 	text = strings.ReplaceAll(text, "\r\n", "\n")
 	if before, _, found := strings.Cut(text, "\r"); found {
 		// If lines end like that, a comment would hide the rest of the file.
 		return nil, fmt.Errorf("line %d: a carriage return without a line feed; save the file "+
 			"with LF or CRLF", 1+strings.Count(before, "\n"))
-	}
-	if dialect == Systemd {
-		text = strings.ReplaceAll(text, "\\\n", "")
 	}
 	var variables []Variable
 	for line := 1; text != ""; {
@@ -72,7 +56,7 @@ func Parse(text string, dialect Dialect) ([]Variable, error) {
 		if match == nil {
 			return nil, fmt.Errorf("line %d: expected NAME=value", line)
 		}
-		value, err := decode(match[2], match[3], dialect)
+		value, err := decode(match[2], match[3])
 		if err != nil {
 			return nil, fmt.Errorf("line %d: the value of %.200s %w", line, match[1], err)
 		}
@@ -85,24 +69,20 @@ func Parse(text string, dialect Dialect) ([]Variable, error) {
 
 // decode returns the value that consists of a quoted part, which may be missing, and the rest of
 // its line.
-func decode(quoted, rest string, dialect Dialect) (string, error) {
+func decode(quoted, rest string) (string, error) {
 	trimmed := strings.TrimSpace(rest)
-	isComment := dialect == Compose && strings.HasPrefix(trimmed, "#") && rest[0] != '#'
+	isComment := strings.HasPrefix(trimmed, "#") && rest[0] != '#'
 	var source string // the library reads $$ as a dollar sign, except in single quotes
 	switch {
 	case quoted != "" && trimmed != "" && !isComment:
 		return "", errors.New(`continues after its closing quote; write \" for a quote within ` +
 			`double quotes, and put a comment on its own line`)
-	case dialect == Systemd && strings.HasPrefix(quoted, `"`):
-		return systemdQuotedEscape().ReplaceAllString(quoted[1:len(quoted)-1], "$1"), nil
 	case strings.HasPrefix(quoted, "'"):
 		source = quoted
 	case quoted != "":
 		source = strings.NewReplacer(`\\`, `\\`, `\$`, `\$`, `$`, `$$`).Replace(quoted)
 	case strings.HasPrefix(trimmed, `"`), strings.HasPrefix(trimmed, "'"):
 		return "", errors.New("has no closing quote")
-	case dialect == Systemd:
-		return systemdEscape().ReplaceAllString(trimmed, "$1"), nil
 	case !isComment:
 		source = strings.ReplaceAll(trimmed, "$", "$$")
 	}

@@ -8,30 +8,25 @@ import (
 )
 
 var parseCases = []struct {
-	text    string
-	dialect Dialect
-	want    string
+	text string
+	want string
 }{
-	{"# c\n\nA=Re: x\r\n export B = 1.10 # c\nA=", Compose, `3:A="Re: x" 4:B="1.10" 5:A=""`},
-	{"A=#fff\nB=a#b\nC= # c\nD={\"a\":'b'}", Compose,
+	{"# c\n\nA=Re: x\r\n export B = 1.10 # c\nA=", `3:A="Re: x" 4:B="1.10" 5:A=""`},
+	{"A=#fff\nB=a#b\nC= # c\nD={\"a\":'b'}",
 		`1:A="#fff" 2:B="a#b" 3:C="" 4:D="{\"a\":'b'}"`},
-	{"A=$HOME$$\nB=\"${A}\\$C\\\\$D\"\nC='$A'", Compose, `1:A="$HOME$$" 2:B="${A}$C\\$D" 3:C="$A"`},
-	{"A=\"a\\n\\\"b\\\"\" # c\nB='x \nC=y'\nD=1", Compose, `1:A="a\n\"b\"" 2:B="x \nC=y" 4:D="1"`},
-	{"; c\nA=5 # c\nB=a\\\nb\nC=\"x y\"", Systemd, `2:A="5 # c" 3:B="ab" 4:C="x y"`},
-	{`A="C:\new\t\$\\\"\101"`, Systemd, `1:A="C:\\new\\t$\\\"\\101"`},
-	{`A=a\ b\\c`, Systemd, `1:A="a b\\c"`},
+	{"A=$HOME$$\nB=\"${A}\\$C\\\\$D\"\nC='$A'", `1:A="$HOME$$" 2:B="${A}$C\\$D" 3:C="$A"`},
+	{"A=\"a\\n\\\"b\\\"\" # c\nB='x \nC=y'\nD=1", `1:A="a\n\"b\"" 2:B="x \nC=y" 4:D="1"`},
 
-	{"A=1\nB\n", Compose, "line 2: expected NAME=value"},
-	{"A: 1\n", Compose, "line 1: expected NAME=value"},
-	{"# c\rA=1\r", Compose, "line 1: a carriage return"},
-	{"A=\"secret\nB=1", Compose, "line 1: the value of A has no closing quote"},
-	{"A='it''s'", Compose, "line 1: the value of A continues after"},
-	{"A='x' # c", Systemd, "line 1: the value of A continues after"},
+	{"A=1\nB\n", "line 2: expected NAME=value"},
+	{"A: 1\n", "line 1: expected NAME=value"},
+	{"# c\rA=1\r", "line 1: a carriage return"},
+	{"A=\"secret\nB=1", "line 1: the value of A has no closing quote"},
+	{"A='it''s'", "line 1: the value of A continues after"},
 }
 
 func TestParse(t *testing.T) {
 	for _, c := range parseCases {
-		variables, err := Parse(c.text, c.dialect)
+		variables, err := Parse(c.text)
 		var got []string
 		for _, v := range variables {
 			got = append(got, fmt.Sprintf("%d:%s=%q", v.Line, v.Name, v.Value))
@@ -49,12 +44,12 @@ func FuzzParse(f *testing.F) {
 		f.Add(c.text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		_, _ = Parse(text, Compose)
+		_, _ = Parse(text)
 		line, err := Format("A", text)
 		if !utf8.ValidString(text) || (err != nil && strings.Contains(text, "`")) {
 			return
 		}
-		got, err := Parse(line, Compose)
+		got, err := Parse(line)
 		if err != nil || len(got) != 1 || got[0].Value != text {
 			t.Fatalf("%q: got %+v, %v", line, got, err)
 		}
