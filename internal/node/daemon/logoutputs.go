@@ -91,7 +91,7 @@ func openLogFile(path string, f *config.Config, open openFunc) (io.WriteCloser, 
 		if err := json.Unmarshal([]byte(f.Text("log-rotation-config-json")), file); err != nil {
 			return nil, usage.Errorf("--log-rotation-config-json: %w", err)
 		}
-		// A negative size would fail every write. The other limits are off unless they are positive.
+		// A negative size would fail every write. Any other negative limit is simply off.
 		file.MaxSize = max(file.MaxSize, 0)
 		file.Filename = path
 		return file, nil

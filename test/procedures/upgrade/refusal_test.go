@@ -18,7 +18,7 @@ func TestRefusalLeavesTheReleaseWorking(t *testing.T) {
 		{"--client-cert-auth"},
 		{"--initial-root-password="},
 		{"--archive="},
-		{"--auto-compaction-mode=revision", "--auto-compaction-retention=1h"},
+		{"--bcrypt-cost=99"},
 	} {
 		t.Run(flags[0], func(t *testing.T) {
 			s := newSingle(t, "0.7.0")
