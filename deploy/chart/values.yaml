@@ -33,7 +33,7 @@ autopilot: auto
 
 # Whether one Kubernetes resource is kept from filling the store: true, false or auto. With auto,
 # it is on in a new cluster, and an existing cluster keeps its setting. "helm template" and Argo CD
-# cannot tell them apart and always turn it off, so set true there.
+# cannot tell them apart and always turn it on.
 kubernetesShares: auto
 
 # Flags for kvorum serve. See docs/reference/configuration.md.

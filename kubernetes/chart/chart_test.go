@@ -139,9 +139,9 @@ const manifestHead = `# Three members, generated from deploy/chart by "make gene
 
 // TestManifest checks that the plain manifest matches the rendered chart.
 func TestManifest(t *testing.T) {
-	// Users upgrade by applying the new manifest, which must not turn autopilot on. Its
-	// certificate is its own CA, so it needs no check of a peer's address.
-	objects, _ := helmTemplate(t).renderObjects(`{autopilot: false,
+	// Users upgrade by applying the new manifest, which must not turn autopilot or the shares on.
+	// Its certificate is its own CA, so it needs no check of a peer's address.
+	objects, _ := helmTemplate(t).renderObjects(`{autopilot: false, kubernetesShares: false,
 tls: {peerSecret: kvorum-peer}, flags: {peer-skip-client-san-verification: true}}`)
 	want := manifestHead
 	for _, o := range objects {

@@ -103,5 +103,5 @@ func TestPeerFlagsAreLeftAlone(t *testing.T) {
 
 func TestTemplateRequiresPeerSettings(t *testing.T) {
 	helmTemplate(t).reject("", "set tls.peerSecret")
-	checkSettings(t, helmTemplate(t).apply("tls: {peers: false}"), ifNew)
+	checkSettings(t, helmTemplate(t).apply("tls: {peers: false}"), ifNew, shares)
 }

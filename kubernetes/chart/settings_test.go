@@ -69,7 +69,7 @@ func TestSettingsOfNewAndUnknownClusters(t *testing.T) {
 	c.delete("ConfigMap")
 	checkSettings(t, c.apply(""), ifNew, peerTLS)
 
-	checkSettings(t, helmTemplate(t).apply("tls: {peerSecret: a}"), ifNew, peerTLS)
-	checkSettings(t, helmTemplate(t).apply("{tls: {secret: a}, kubernetesShares: true}"),
-		ifNew, shares, peerTLS)
+	checkSettings(t, helmTemplate(t).apply("tls: {peerSecret: a}"), ifNew, shares, peerTLS)
+	checkSettings(t, helmTemplate(t).apply("{tls: {secret: a}, kubernetesShares: false}"),
+		ifNew, peerTLS)
 }

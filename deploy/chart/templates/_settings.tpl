@@ -72,10 +72,12 @@ only the members can tell whether their cluster is new. */ -}}
 {{- end }}
 {{- end }}
 
-{{- /* Whether the members run with --kubernetes-shares: "true" or "false". */ -}}
+{{- /* Whether the members run with --kubernetes-shares: "true" or "false". Under helm template,
+the existing setting is unknown, and "false" would take the protection from a cluster that has
+it. */ -}}
 {{- define "kvorum.shares" -}}
 {{- if kindIs "bool" .Values.kubernetesShares }}{{ .Values.kubernetesShares }}
-{{- else }}{{ include "kvorum.existing" . | fromYaml | dig "shares" (include "kvorum.connected" . | default "false") }}
+{{- else }}{{ include "kvorum.existing" . | fromYaml | dig "shares" "true" }}
 {{- end }}
 {{- end }}
 
