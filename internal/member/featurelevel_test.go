@@ -54,7 +54,8 @@ func TestFeatureLevelWaitsForAllMembers(t *testing.T) {
 		{"peer at level 2", &memberspb.Features{Supported: 2}, false, 2},
 		{"peer at level 3", &memberspb.Features{Supported: 3}, false, 3},
 		{"peer at level 4", &memberspb.Features{Supported: 4}, false, 4},
-		{"newer peer", &memberspb.Features{Supported: 7}, false, 5},
+		{"peer at level 5", &memberspb.Features{Supported: 5}, false, 5},
+		{"newer peer", &memberspb.Features{Supported: 7}, false, 6},
 	} {
 		s.Local.Peers, s.Upgrade.HoldUpgrade = peerWithFeatures(step.peer), step.hold
 		s.Upgrade.RaiseFeatureLevel(t.Context())

@@ -1,6 +1,8 @@
 package member_test
 
 import (
+	"errors"
+	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -9,6 +11,8 @@ import (
 
 	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/testutil/kubetest"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
 )
 
@@ -47,4 +51,26 @@ func TestUsersSeeOnlyReadableQuotas(t *testing.T) {
 				want, by)
 		}
 	}
+}
+
+func TestFullQuotaLetsKubernetesDeleteCompressedObjects(t *testing.T) {
+	check, ctx := membertest.MustSucceed(t), t.Context()
+	s := membertest.OpenReady(t, membertest.SoleConfig(vfs.NewMem()))
+	// The padding after the frame makes the command large enough for compression in the Raft log.
+	padding := strings.Repeat(" ", 8<<10)
+	update := func(metadata string) error {
+		value := kubetest.Compress(`{"metadata":{`+metadata+`}}`+padding) + padding
+		_, err := s.Keys.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{{
+			Request: &pb.RequestOp_RequestPut{
+				RequestPut: &pb.PutRequest{Key: []byte("r/a"), Value: []byte(value)},
+			},
+		}}})
+		return err
+	}
+	check(nil, update(""))
+	check(s.Keys.QuotaSet(ctx, &keyspb.QuotaSetRequest{Prefix: []byte("r/"), MaxBytes: 1}))
+	if err := update(`"labels":{"app":"shop"}`); !errors.Is(err, store.ErrQuotaExceeded) {
+		t.Errorf("an update without a deletion timestamp: %v", err)
+	}
+	check(nil, update(`"deletionTimestamp":"2026-01-01T00:00:00Z"`))
 }

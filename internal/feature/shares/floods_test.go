@@ -20,6 +20,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/admission"
 	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/testutil/kubetest"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
 )
 
@@ -60,6 +61,7 @@ var encodings = []encoding{
 	newEncoding("protobuf", "k8s\x00\x12\x02\x0a\x00", "k8s\x00\x12\x06\x0a\x04\x4a\x02\x08\x01"),
 	newEncoding("CBOR", "\xd9\xd9\xf7", "\xd9\xd9\xf7\xa1\x51deletionTimestamp"),
 	newEncoding("encrypted", encrypted, encrypted),
+	newEncoding("compressed", kubetest.Compress(kib(1)), objectStarts["compressed"]),
 }
 
 // layouts holds the prefix of the built-in resources, and that of the further resources.

@@ -241,8 +241,8 @@ func (g *Guard) putsOf(req proto.Message) (puts []objectPut, err error) {
 		}
 		var old mvcc.Footprint
 		old, err = g.footprintOf(key)
-		w := newWrite(key, put.Value, put.Lease != 0, old)
-		w.isHeartbeat = r.path == "masterleases" || r.path == "leases"
+		w := newWrite(req, put, old)
+		w.isHeartbeat = slices.Contains(heartbeatPaths, r.path)
 		puts = append(puts, objectPut{key, r, w})
 	})
 	return puts, err

@@ -19,6 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/admission"
 	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/testutil/kubetest"
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -227,7 +228,10 @@ func TestOnlyTheFloodIsRejected(t *testing.T) {
 }
 
 // objectStarts has the first bytes of objects that may have a deletion timestamp.
-var objectStarts = map[string]string{"plain": deleting, "encrypted": encrypted}
+// Only the start of the compressed object is in its frame, so that a test can choose the size.
+var objectStarts = map[string]string{
+	"plain": deleting, "encrypted": encrypted, "compressed": kubetest.Compress(deleting + kib(1)),
+}
 
 func TestAllObjectsOfAFloodCanBeMarkedAndDeleted(t *testing.T) {
 	for name, start := range objectStarts {
@@ -274,6 +278,19 @@ func TestFinalizerCanBeRemovedAfterOtherStepsAreRejected(t *testing.T) {
 			f.mustPut("pods/a/b", kib(2))
 		})
 	}
+}
+
+func TestCompressedUpdatesLeaveSpaceForDeletions(t *testing.T) {
+	withKubernetes(t, "JSON", func(t *testing.T, f *fixture) {
+		f.flood(2000, kib(4), reports)
+		enlarged := kubetest.Compress(kib(1)) + kib(4) + strings.Repeat("f", 400)
+		objects := 0
+		for f.put(fmt.Sprint(reports, objects), enlarged) == nil {
+			objects++
+		}
+		marked := objectStarts["compressed"] + kib(4) + strings.Repeat("f", 400)
+		f.mustPut(fmt.Sprint(reports, objects), marked)
+	})
 }
 
 // TestFinalizerCanBeRemovedWithoutATimestamp uses an object that is rewritten rapidly. Its encoding
@@ -339,6 +356,7 @@ func TestFloodOverThousandsOfResourcesStopsOnlyCreations(t *testing.T) {
 		}
 		f.expectFinding(health.ResourceRejected, "no single resource has grown")
 		f.mustPut("masterleases/10.0.0.1", kib(2))
+		f.mustPut("peerserverleases/apiserver-a", kib(2))
 		f.mustPut("pods/a/b", kib(5))
 		if err := f.renew(); err != nil {
 			t.Error(err)
@@ -640,6 +658,7 @@ func TestLayouts(t *testing.T) {
 		{"/r/nested/configmaps/kube-system/a"}, {"/openshift.io/images/a"},
 		{"/registry/events/a/b"}, {"/split/events/a/b", object}, {"/shop/events/a/b", "{}"},
 		{"/json/pods/a/b", `{"kind":"Pod","apiVersion":"v1"}`},
+		{"/deflate/events/a/b", kubetest.Compress(object)},
 	}
 	// A member finds the prefixes in the applied writes, or after a restart in the index.
 	f := newFixture(t)
@@ -654,6 +673,8 @@ func TestLayouts(t *testing.T) {
 		"/r/a.io/leases/a": "leases.a.io", "/r/secrets/a/b": "secrets", "/k.io/b/pods/a": "pods",
 		"/r/nested/pods/a/b": "pods", "/openshift.io/routes/a/b": "routes",
 		"/registry/events/c/d": "events", "/split/events/c/d": "events", "/json/pods/c/d": "pods",
+		"/deflate/events/c/d": "events",
+
 		"/shop/events/a/b": "", "/r/": "", "/r/health": "", "/r/a.io/b": "", "/s/pods/a/b": "",
 		"compact_rev_key": "", "/r/" + kib(1) + "/a": "", "/r/a.io/" + kib(1) + "/a": "",
 	} {

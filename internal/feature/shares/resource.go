@@ -1,7 +1,6 @@
 package shares
 
 import (
-	"bytes"
 	"maps"
 	"strings"
 )
@@ -26,6 +25,9 @@ var legacyNames = map[string]string{
 	"minions": "nodes", "controllers": "replicationcontrollers", "ingress": "ingresses",
 	"services/specs": "services", "services/endpoints": "endpoints",
 }
+
+// heartbeatPaths has the resources through which the control plane shows that it is alive.
+var heartbeatPaths = []string{"leases", "masterleases", "peerserverleases"}
 
 // resource identifies a resource of one Kubernetes cluster.
 type resource struct {
@@ -93,13 +95,6 @@ const openShiftPrefix = "/openshift.io/"
 func cutSegment(path string) (rest, last string) {
 	i := strings.LastIndexByte(path, '/')
 	return path[:max(i, 0)], path[i+1:]
-}
-
-// isObject reports whether a value looks like a built-in object: protobuf, encrypted or JSON.
-func isObject(value []byte) bool {
-	head := value[:min(len(value), 64)]
-	return bytes.HasPrefix(head, []byte("k8s\x00")) || bytes.HasPrefix(head, []byte("k8s:enc:")) ||
-		bytes.Contains(head, []byte(`"apiVersion":"v1"`))
 }
 
 // with returns the prefixes including a result of prefixOf, and whether they differ from p.

@@ -1,11 +1,13 @@
 package shares
 
 import (
-	"bytes"
 	"hash/maphash"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/internal/kv/kubeobject"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/kv/store"
 )
 
 // A write is rejected if it takes a pool beyond the limit of the write, in percent of the capacity.
@@ -47,19 +49,20 @@ type write struct {
 	isStep bool
 	// isRapid is set if the object is being rewritten at a flood's rate.
 	isRapid bool
-	// isHeartbeat is set for the resources through which the control plane shows that it is alive.
+	// isHeartbeat is set for the resources in heartbeatPaths.
 	isHeartbeat bool
 }
 
-// newWrite describes a put of value to a key that has the footprint old. It sets only isStep.
-func newWrite(key string, value []byte, leased bool, old mvcc.Footprint) write {
-	w := write{old: old, new: mvcc.FootprintOf(key, int64(len(value)), leased)}
+// newWrite describes a put of req, whose key has the footprint old. It sets only isStep.
+func newWrite(req proto.Message, put *pb.PutRequest, old mvcc.Footprint) write {
+	size, leased := int64(len(put.Value)), put.Lease != 0
+	w := write{old: old, new: mvcc.FootprintOf(string(put.Key), size, leased)}
 	switch growth := w.growth(); {
 	case w.isCreation():
-	case bytes.HasPrefix(value, []byte("k8s:enc:")):
+	case kubeobject.IsEncrypted(put.Value):
 		w.isStep = growth > 0 && growth <= encryptedStepBytes
 	default:
-		w.isStep = growth <= stepBytes && store.MayPrepareDeletion(value)
+		w.isStep = growth <= stepBytes && kubeobject.IsDeleting(req, put)
 	}
 	return w
 }
@@ -80,7 +83,8 @@ func (l *ledger) limitOf(a *account, w write, p pool) int64 {
 		// Few resources have leases, and each becomes a flood before it takes much.
 		return noLimit
 	case w.isCreation() && w.isHeartbeat:
-		// A restarted API server creates its keys again. Without them, it leaves its Service.
+		// A restarted API server creates its keys again. Without them, it leaves its Service,
+		// and its peers cannot forward requests to it.
 		return updateLimit
 	case w.isCreation():
 		return creationLimit

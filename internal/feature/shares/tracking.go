@@ -8,6 +8,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/kv/kubeobject"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
 )
@@ -56,7 +57,7 @@ func (g *Guard) whenReady(task supervisor.Task) supervisor.Task {
 
 // Resized records an applied put or delete; see store.SizeObserver.
 func (g *Guard) Resized(r mvcc.Resize) {
-	g.discover(prefixOf(r.Key, func(string) bool { return isObject(r.Value) }))
+	g.discover(prefixOf(r.Key, func(string) bool { return kubeobject.IsCore(r.Value) }))
 	known := *g.prefixes.Load()
 	if len(known) == 0 {
 		return
@@ -234,7 +235,7 @@ func (g *Guard) findPrefixes(ctx context.Context) error {
 				checked = prefix
 				var found *pb.RangeResponse
 				found, err = g.Store.Range(ctx, &pb.RangeRequest{Key: []byte(c.Name)})
-				return len(found.GetKvs()) > 0 && isObject(found.Kvs[0].Value)
+				return len(found.GetKvs()) > 0 && kubeobject.IsCore(found.Kvs[0].Value)
 			})
 			g.discover(prefix, isCertain)
 			delete(obsolete, prefix)

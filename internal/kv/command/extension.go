@@ -37,6 +37,9 @@ type Extension struct {
 	Upgrade Upgrade
 	// Attribution is stored with the changes of the command. SetExtension ignores it; see EncodeAs.
 	Attribution []byte
+	// DeletionMark is set if the command puts a compressed Kubernetes object that has a deletion
+	// timestamp. It has no effect below level.CompressedObjects. See also AppendDeletionMark.
+	DeletionMark bool
 	// Quota, if not nil, sets or deletes a prefix quota.
 	Quota *QuotaChange
 	// Autopilot, if not nil, changes the replicated state of autopilot.
@@ -49,8 +52,9 @@ type Extension struct {
 
 const (
 	// The numbers of the fields that are encoded outside of SetExtension.
-	extUpgrade     = 2005
-	extAttribution = 2006
+	extUpgrade      = 2005
+	extAttribution  = 2006
+	extDeletionMark = 2009
 	// maxExpired limits the length of Extension.Expired.
 	maxExpired = 4096
 )
@@ -89,19 +93,7 @@ var annotations = []*codec{
 			return true
 		},
 	},
-	{
-		field: 2004, kind: protowire.VarintType,
-		encode: func(e *Extension) []byte {
-			if !e.Replayed {
-				return nil
-			}
-			return []byte{1}
-		},
-		decode: func(e *Extension, _ []byte) bool {
-			e.Replayed = true
-			return true
-		},
-	},
+	flagCodec(2004, func(e *Extension) *bool { return &e.Replayed }),
 	{
 		field: extAttribution, kind: protowire.BytesType,
 		encode: func(*Extension) []byte { return nil }, // see AppendAttribution
@@ -125,6 +117,24 @@ var annotations = []*codec{
 			return len(b) == 0
 		},
 	},
+	flagCodec(extDeletionMark, func(e *Extension) *bool { return &e.DeletionMark }),
+}
+
+// flagCodec returns the codec of a boolean, whose field is present only if it is true.
+func flagCodec(field protowire.Number, flag func(*Extension) *bool) *codec {
+	return &codec{
+		field: field, kind: protowire.VarintType,
+		encode: func(e *Extension) []byte {
+			if !*flag(e) {
+				return nil
+			}
+			return []byte{1}
+		},
+		decode: func(e *Extension, _ []byte) bool {
+			*flag(e) = true
+			return true
+		},
+	}
 }
 
 // codecs holds the codecs of all fields of Extension, sorted by field number.
@@ -152,6 +162,12 @@ func SetExtension(req *pb.InternalRaftRequest, ext Extension) {
 		}
 	}
 	req.ProtoReflect().SetUnknown(b)
+}
+
+// AppendDeletionMark sets Extension.DeletionMark in an encoded command.
+func AppendDeletionMark(command []byte) []byte {
+	command = protowire.AppendTag(command, extDeletionMark, protowire.VarintType)
+	return protowire.AppendVarint(command, 1)
 }
 
 // ExtensionOf returns the Extension of a command, or the zero value if it has none. It ignores

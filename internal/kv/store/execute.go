@@ -80,6 +80,8 @@ type applier struct {
 type commandState struct {
 	caller auth.Identity // the sender, if authentication is enabled
 	block  command.Block // the compressed part of the command, which a put may store as it is
+	// hasDeletionMark is the command's Extension.DeletionMark.
+	hasDeletionMark bool
 	// tookFailureBranch is set for a transaction whose outermost compare failed.
 	tookFailureBranch bool
 	omitted           bool     // the response exceeds the budget
@@ -272,6 +274,7 @@ func (a *applier) command(data []byte, needResponse bool) (proto.Message, error)
 	}
 
 	a.block = c.Block
+	a.hasDeletionMark = c.DeletionMark
 	a.NextTxn()
 	// Below this level, an older member would store the changes without their attribution.
 	if current >= level.Attribution {

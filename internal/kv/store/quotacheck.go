@@ -10,7 +10,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/util/level"
 )
 
 // A command is checked against the prefix quotas before its first write. It is rejected if, for any
@@ -83,7 +82,7 @@ func (a *applier) addGrowth(r *pb.PutRequest) {
 	written := mvcc.Usage{Keys: 1, Bytes: int64(len(r.Key) + len(r.Value))}
 	growth := written.Sub(a.Usage(r.Key, nil))
 	var deletionBytes int64
-	if a.level.load() >= level.QuotaDeletion && preparesDeletion(r.Value, growth) {
+	if a.preparesDeletion(r.Value, growth) {
 		deletionBytes = growth.Bytes
 	}
 	for ; row != nil; row = row.parent {

@@ -1,11 +1,9 @@
 package store
 
 import (
-	"bytes"
-
-	"google.golang.org/protobuf/encoding/protowire"
-
+	"github.com/kvorum/kvorum/internal/kv/kubeobject"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/util/level"
 )
 
 // Kubernetes deletes an object that has a finalizer or a grace period in steps. The API server
@@ -13,49 +11,36 @@ import (
 // removed. If a full quota rejected these writes, nothing could free its space.
 //
 // Any client can forge such a write, so they may raise the usage only to about twice the limit. The
-// rules are part of level.QuotaDeletion, and must not change within it.
+// rules are part of level.QuotaDeletion and level.CompressedObjects, and must not change within
+// them.
 const (
 	// maxDeletionGrowthBytes limits the growth of an object that is marked for deletion.
 	maxDeletionGrowthBytes = 4 << 10
-	// maxEncryptedGrowthBytes limits the growth of an encrypted object, whose mark is not visible.
-	maxEncryptedGrowthBytes = 512
-)
-
-// The prefixes by which Kubernetes marks the encoding of a stored object. JSON has none.
-const (
-	encryptedPrefix = "k8s:enc:"
-	protobufPrefix  = "k8s\x00"
-	cborPrefix      = "\xd9\xd9\xf7"
-)
-
-// The protobuf fields that lead to the mark: runtime.Unknown.raw holds the object, whose metadata
-// is an ObjectMeta.
-const (
-	rawField               = 2
-	metadataField          = 1
-	deletionTimestampField = 9
+	// An encrypted object, whose mark is not visible, may grow by encryptedGrowthBytes, plus
+	// 1/compressionJitterFraction of its size.
+	encryptedGrowthBytes      = 512
+	compressionJitterFraction = 16
 )
 
 // preparesDeletion reports whether a put may be a step in the deletion of a Kubernetes object.
-func preparesDeletion(value []byte, growth mvcc.Usage) bool {
+func (a *applier) preparesDeletion(value []byte, growth mvcc.Usage) bool {
 	isUpdate := growth.Keys == 0
 	growsSlightly := growth.Bytes > 0 && growth.Bytes <= maxDeletionGrowthBytes
-	if !isUpdate || !growsSlightly {
+	if !isUpdate || !growsSlightly || a.level.load() < level.QuotaDeletion {
 		return false
 	}
-	if bytes.HasPrefix(value, []byte(encryptedPrefix)) {
-		return growth.Bytes <= maxEncryptedGrowthBytes
+	knowsCompression := a.level.load() >= level.CompressedObjects
+	if kubeobject.IsEncrypted(value) {
+		limit := int64(encryptedGrowthBytes)
+		if knowsCompression {
+			// The object may have been compressed first. A timestamp then shifts the matches of
+			// the compressor, and can add 2 KiB to a large object.
+			limit += int64(len(value)) / compressionJitterFraction
+		}
+		return growth.Bytes <= limit
 	}
-	if envelope, ok := bytes.CutPrefix(value, []byte(protobufPrefix)); ok {
-		object := fieldOf(envelope, rawField)
-		metadata := fieldOf(object, metadataField)
-		return len(fieldOf(metadata, deletionTimestampField)) > 0
-	}
-	// CBOR and JSON are searched instead of parsed. A false match is no worse than a forged mark.
-	if bytes.HasPrefix(value, []byte(cborPrefix)) {
-		return bytes.Contains(value, []byte("deletionTimestamp"))
-	}
-	return bytes.Contains(value, []byte(`"deletionTimestamp":"`))
+	// The proposer has looked into a compressed object, so that no member decompresses it here.
+	return (knowsCompression && a.hasDeletionMark) || kubeobject.HasDeletionTimestamp(value)
 }
 
 // allowsDeletion reports whether a command may exceed the limit because all of its growth prepares
@@ -67,33 +52,4 @@ func (r *quotaRow) allowsDeletion(growth mvcc.Usage) bool {
 	base := max(r.MaxBytes, r.initialBytes)
 	aboveBase := r.Bytes + growth.Bytes - base
 	return onlyPreparesDeletions && aboveBase-maxDeletionGrowthBytes <= base
-}
-
-// fieldOf returns a length-delimited field of a protobuf message, or nil.
-func fieldOf(message []byte, field protowire.Number) []byte {
-	for len(message) > 0 {
-		number, kind, n := protowire.ConsumeTag(message)
-		// Kubernetes uses no groups, and skipping them would recurse on a client's input.
-		if n < 0 || kind == protowire.StartGroupType {
-			return nil
-		}
-		message = message[n:]
-		if number == field && kind == protowire.BytesType {
-			value, _ := protowire.ConsumeBytes(message)
-			return value
-		}
-		n = protowire.ConsumeFieldValue(number, kind, message)
-		if n < 0 {
-			return nil
-		}
-		message = message[n:]
-	}
-	return nil
-}
-
-// MayPrepareDeletion reports whether value may be a Kubernetes object that is being deleted.
-func MayPrepareDeletion(value []byte) bool {
-	// The real growth is unknown. The smallest one passes every limit, so only value decides.
-	smallestGrowth := mvcc.Usage{Bytes: 1}
-	return preparesDeletion(value, smallestGrowth)
 }

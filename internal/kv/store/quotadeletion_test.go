@@ -7,7 +7,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/util/level"
 )
 
 // kubernetesObjects holds objects as the API server stores them, before and after kubectl delete.
@@ -60,6 +61,46 @@ func TestQuotaLetsKubernetesDeleteObjects(t *testing.T) {
 	}
 }
 
+// TestQuotaLetsKubernetesDeleteCompressedObjects enlarges an object to a size, under a full quota.
+// The store never decompresses, so only the prefix of the value matters.
+func TestQuotaLetsKubernetesDeleteCompressedObjects(t *testing.T) {
+	const compressed, encrypted = "\x00k8s\x01", "k8s:enc:"
+	const before, since = level.CompressedObjects - 1, level.CompressedObjects
+	for _, c := range []struct {
+		level            uint64
+		prefix           string
+		size, growth     int
+		marked, accepted bool
+	}{
+		{since, compressed, 16 << 10, 4096, true, true},
+		{since, compressed, 16 << 10, 4097, true, false},
+		{since, compressed, 16 << 10, 1, false, false},
+		{before, compressed, 16 << 10, 1, true, false},
+
+		{since, encrypted, 16 << 10, 512 + 1024, false, true},
+		{since, encrypted, 16 << 10, 512 + 1025, false, false},
+		{since, encrypted, 1 << 20, 4097, false, false},
+		{before, encrypted, 16 << 10, 512, false, true},
+		{before, encrypted, 16 << 10, 513, false, false},
+	} {
+		s, value := upgradedStore(t), make([]byte, c.size)
+		copy(value, c.prefix)
+		mustApply(t, s, upgradeTo(s, c.level),
+			&pb.PutRequest{Key: []byte("r/a"), Value: value[:c.size-c.growth]}, setQuota("r/", 0, 1))
+		put := func(key string, marked bool) *pb.InternalRaftRequest {
+			req := command.Of(&pb.PutRequest{Key: []byte(key), Value: value})
+			command.SetExtension(req, command.Extension{DeletionMark: marked})
+			return req
+		}
+		// A mark must neither admit a new object, nor affect the next command.
+		results := apply(t, s, put("r/b", true), put("r/a", c.marked))
+		if results[0].Err == nil || (results[1].Err == nil) != c.accepted {
+			t.Errorf("%+v: a creation returned %v, and the update %v", c, results[0].Err,
+				results[1].Err)
+		}
+	}
+}
+
 func TestQuotaBoundsForgedDeletions(t *testing.T) {
 	const initial = 50_000
 	s, value := upgradedStore(t), kubernetesObjects["JSON"][1]+strings.Repeat(" ", initial)
@@ -92,17 +133,4 @@ func TestQuotaReportsRejectionsUntilWritesFit(t *testing.T) {
 			t.Errorf("after write %d: %+v", i, q)
 		}
 	}
-}
-
-func FuzzPreparesDeletion(f *testing.F) {
-	for _, object := range kubernetesObjects {
-		f.Add([]byte(object[1]))
-	}
-	f.Fuzz(func(t *testing.T, value []byte) {
-		if preparesDeletion(value, mvcc.Usage{Bytes: 1}) &&
-			!strings.HasPrefix(string(value), "k8s") &&
-			!strings.Contains(string(value), "deletionTimestamp") {
-			t.Errorf("%q is not a Kubernetes object", value)
-		}
-	})
 }

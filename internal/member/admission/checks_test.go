@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/member/traffic"
 	"github.com/kvorum/kvorum/internal/raft/sizing"
+	"github.com/kvorum/kvorum/internal/testutil/kubetest"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
@@ -174,6 +176,7 @@ func TestLastTenthIsClosedToPrefixesWithTooMuchHistory(t *testing.T) {
 		s.history = append(s.history, slices.Repeat([]string{key}, n)...)
 	}
 	const deletion = `{"metadata":{"deletionTimestamp":"2026-01-01T00:00:00Z"}}`
+	padding := strings.Repeat(" ", 1000)
 	for _, test := range []struct {
 		sizeBytes          int64
 		key, value         string
@@ -186,6 +189,9 @@ func TestLastTenthIsClosedToPrefixesWithTooMuchHistory(t *testing.T) {
 		{sizeBytes: 900, key: "a/k"},
 		{sizeBytes: 900, key: "c/k"},
 		{sizeBytes: 949, key: "d/k", value: deletion},
+		{sizeBytes: 949, key: "d/k", value: "k8s:enc:"},
+		{sizeBytes: 949, key: "d/k", value: kubetest.Compress(deletion + padding)},
+		{sizeBytes: 949, key: "d/k", value: kubetest.Compress(padding), rejected: true},
 		{sizeBytes: 950, key: "d/k", value: deletion, rejected: true},
 	} {
 		c := s.cluster()

@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/kubeobject"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/traffic"
 )
@@ -68,9 +69,14 @@ func (c *Cluster) checkHistory(ctx context.Context, t *Ticket) (err error) {
 	exceeded := c.prefixesOverShare()
 	allowsDeletion := c.member.Store.SizeBytes() < c.member.Quota()/20*19
 	traffic.Walk(t.Message, nil, func(op, _ any) {
-		if put, ok := op.(*pb.PutRequest); ok && slices.ContainsFunc(exceeded, func(p string) bool {
-			return strings.HasPrefix(string(put.Key), p)
-		}) && !(allowsDeletion && store.MayPrepareDeletion(put.Value)) {
+		put, ok := op.(*pb.PutRequest)
+		covers := func(prefix string) bool { return strings.HasPrefix(string(put.Key), prefix) }
+		if !ok || !slices.ContainsFunc(exceeded, covers) {
+			return
+		}
+		isStep := allowsDeletion &&
+			(kubeobject.IsEncrypted(put.Value) || kubeobject.IsDeleting(t.Message, put))
+		if !isStep {
 			err = ErrHistoryShare
 		}
 	})

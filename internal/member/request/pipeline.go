@@ -35,6 +35,7 @@ var (
 // Store is the part of store.Store that serves reads. Writes go through Raft.
 type Store interface {
 	FeatureLevel() uint64
+	Quotas() []store.Quota
 	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
 	RangeInMemory(*pb.RangeRequest) *pb.RangeResponse
 	RangeOrSend(context.Context, *pb.RangeRequest, store.RangeSender) (*pb.RangeResponse, error)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -12,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/attribution"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/kubeobject"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/access"
 	"github.com/kvorum/kvorum/internal/raft/engine"
@@ -47,6 +50,8 @@ type pendingWrite struct {
 	who      auth.Caller
 	req      proto.Message
 	sent     []byte // wire encoding of req, or nil
+	// hasDeletionMark is the value of command.Extension.DeletionMark.
+	hasDeletionMark bool
 
 	state    writeState
 	proposal engine.Proposal  // valid in writeProposed
@@ -72,6 +77,10 @@ func (w *pendingWrite) start() {
 	}
 	if store.MayHaveLargeResponse(req) || p.local.Setup.Delays(w.who) {
 		w.state = writeBlocked // waits for memory, or for the setup of the cluster
+		return
+	}
+	if w.compressedPutUnderQuota() != nil {
+		w.state = writeBlocked // the object takes time to decompress
 		return
 	}
 	by, err := p.auth.SignNow(w.who, req)
@@ -115,6 +124,9 @@ func (w *pendingWrite) propose(by *pb.RequestHeader) error {
 	if size := len(data) - command.AttributionBytes(source); size > p.local.MaxRequestBytes() {
 		return fmt.Errorf("%w: got %d bytes, the limit is %d", ErrRequestTooLarge, size,
 			p.local.MaxRequestBytes())
+	}
+	if w.hasDeletionMark {
+		data = command.AppendDeletionMark(data)
 	}
 	if len(data) >= command.MinCompressedBytes &&
 		p.cfg.Store.FeatureLevel() >= level.Compression {
@@ -232,6 +244,8 @@ func (w *pendingWrite) proposeBlocking(ctx context.Context) error {
 		err = p.cfg.Store.ReserveResponse(ctx, w.req)
 	}
 	if err == nil {
+		put := w.compressedPutUnderQuota()
+		w.hasDeletionMark = put != nil && kubeobject.IsDeleting(w.req, put)
 		err = w.propose(by)
 	}
 	for errors.Is(err, store.ErrNoSpace) {
@@ -245,6 +259,24 @@ func (w *pendingWrite) proposeBlocking(ctx context.Context) error {
 		p.cfg.Space.RaiseNoSpace(ctx)
 	}
 	return err
+}
+
+// compressedPutUnderQuota returns the put of a compressed Kubernetes object that a prefix quota may
+// reject unless the command has a deletion mark, or nil. The usage is not considered, because other
+// writes may fill the quota before this one is applied.
+func (w *pendingWrite) compressedPutUnderQuota() *pb.PutRequest {
+	put, s := kubeobject.CompressedPut(w.req), w.pipeline.cfg.Store
+	if put == nil || s.FeatureLevel() < level.CompressedObjects {
+		return nil
+	}
+	key := string(put.Key)
+	limitsSize := func(q store.Quota) bool {
+		return q.MaxBytes > 0 && strings.HasPrefix(key, q.Prefix)
+	}
+	if !slices.ContainsFunc(s.Quotas(), limitsSize) {
+		return nil
+	}
+	return put
 }
 
 // withHeader is a response that has a header.

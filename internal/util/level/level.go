@@ -1,7 +1,7 @@
 package level
 
 // Max is the highest level that this release supports.
-const Max = 5
+const Max = 6
 
 // Release 0.2.0 introduced level 1.
 const (
@@ -38,4 +38,9 @@ const (
 const (
 	LeaseHandover = 5 // the remaining TTLs of leases across a leadership transfer
 	Revocations   = 5 // certificate revocations in the continuous backup
+)
+
+// Release 0.9.0 introduced level 6.
+const (
+	CompressedObjects = 6 // deletion of compressed Kubernetes objects under a full quota
 )

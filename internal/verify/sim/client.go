@@ -100,6 +100,7 @@ func (c *client) call(what opKind, done func(history.Operation)) {
 	default:
 		r.command = statemachine.Signed(w.driver.Encode(&r.op), r.caller)
 		w.attribute(r)
+		w.markDeletion(r)
 		w.compress(m, r)
 		m.requests.add(m, r, writeTimeout)
 	}

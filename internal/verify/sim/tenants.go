@@ -63,6 +63,14 @@ func (w *world) attribute(r *request) {
 	}))
 }
 
+// markDeletion treats some writes as those of compressed Kubernetes objects that are being deleted.
+// Unlike a real member, it starts one feature level early, where the mark must have no effect.
+func (w *world) markDeletion(r *request) {
+	if w.authModel.tenants.level >= level.CompressedObjects-1 && len(r.op.Value)%2 == 1 {
+		r.command = command.AppendDeletionMark(r.command)
+	}
+}
+
 // compress compresses a client's write once m has reached the feature level for that. Unlike a real
 // member, it does so for commands of any size.
 func (w *world) compress(m *member, r *request) {
@@ -109,10 +117,12 @@ func (t *tenantModel) evaluate(req *pb.InternalRaftRequest, config group.Index) 
 		}
 		next := maps.Clone(t.keys)
 		next[string(put.Key)] = modelKey{string(put.Value), string(ext.Attribution)}
+		isDeleting := (t.level >= 2 && strings.Contains(string(put.Value), deletionMark)) ||
+			(t.level >= 6 && ext.DeletionMark)
 		for prefix, q := range t.quotas {
 			was, is := usageOf(t.keys, prefix), usageOf(next, prefix)
-			if t.level >= 2 && strings.Contains(string(put.Value), deletionMark) &&
-				is.Keys == was.Keys && is.Bytes <= min(was.Bytes, 2*t.bases[prefix])+4<<10 {
+			if isDeleting && is.Keys == was.Keys &&
+				is.Bytes <= min(was.Bytes, 2*t.bases[prefix])+4<<10 {
 				continue
 			}
 			if q.MaxKeys > 0 && is.Keys > max(was.Keys, q.MaxKeys) ||
