@@ -6,8 +6,8 @@ import (
 )
 
 // WatchGrace is the minimum age of a revision that a member compacts ahead of the retention. A
-// Kubernetes API server needs the previous value of each event. Without it, the API server ends all
-// watches of the resource, and lists the resource again.
+// Kubernetes API server needs each event, and before release 1.38 also its previous value. Without
+// them, the API server ends all watches of the resource, and lists the resource again.
 const WatchGrace = time.Second
 
 // SettledRevision tracks a revision that is at least WatchGrace old. It is safe for concurrent use.
