@@ -1,6 +1,8 @@
 /** Tests the Keys view: reading, searching, concurrent edits, deleting, and unusual bytes. */
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
+import { deflateRawSync, inflateRawSync } from 'node:zlib';
 import { Cluster } from '../cluster.js';
 import { Viewer, intercept, screenshot, shownIn } from '../view.js';
 import { until } from '../wait.js';
@@ -436,6 +438,45 @@ test('a malformed Kubernetes object is shown as bytes', async () => {
     .waitFor();
   assert.deepEqual(errors, []);
   await close();
+});
+
+test('compressed Kubernetes objects and CBOR are shown as YAML', async () => {
+  const stored = (/** @type {string} */ name) =>
+    readFileSync(new URL(`../../../internal/kv/kubeobject/testdata/${name}.bin`, import.meta.url));
+  const deflated = (/** @type {string} */ object) =>
+    Buffer.concat([Buffer.from('\0k8s\x01crc!\x01'), deflateRawSync(object)]);
+  const spec = `spec:
+  big: 9007199254740993
+  double: 0.1
+  enabled: true
+  half: 1.5
+  list:
+    - "é"
+    - null
+  minus: -300
+  single: 100000.5`;
+  const json = '{"apiVersion":"example.com/v1"}';
+  const hex = '00 6b 38 73';
+  /** @type {Record<string, [Buffer, string]>} */
+  const cases = {
+    protobuf: [stored('deflated-configmap-deleting'), '  deletionTimestamp: "20'],
+    incompressible: [stored('stored-configmap'), 'kind: ConfigMap'],
+    cbor: [stored('deflated-cbor'), spec],
+    'plain-cbor': [inflateRawSync(stored('deflated-cbor').subarray(11)), spec],
+    json: [deflated(json), 'apiVersion: example.com/v1'],
+    large: [deflated(json + ' '.repeat(1472 * 1024)), hex],
+    truncated: [stored('deflated-cbor').subarray(0, 100), hex],
+    endless: [Buffer.from('d9d9f79bffffffffffffffff00', 'hex'), 'd9 d9 f7 9b'],
+  };
+  for (const [name, [bytes, want]] of Object.entries(cases)) {
+    const key = `registry/encodings/${name}`;
+    await cluster.put(key, bytes);
+    const { page, errors, close } = await viewer.open(cluster.urls[0], `keys/k/${key}`);
+    const text = await page.getByLabel('Value', { exact: true }).innerText();
+    assert.ok(text.includes(want), `${name}: ${text}`);
+    assert.deepEqual(errors, []);
+    await close();
+  }
 });
 
 test('a Kubernetes object is shown as YAML', async () => {

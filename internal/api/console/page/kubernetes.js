@@ -2,33 +2,75 @@
  * Decodes objects stored by a Kubernetes API server, using the protobuf schemas in kubernetes.json.
  * The decoded form is read-only; use kubectl to edit objects.
  */
+import { readCBOR } from './cbor.js';
 import { fromArray, toArray, toLossless, toText } from './keytext.js';
 import { parseJSON, toYAML } from './value.js';
 
-/** The prefix of a protobuf-encoded Kubernetes object. */
-const magic = 'k8s\0';
+/** The prefixes of a stored object. JSON has none, and is shown like any other JSON value. */
+const protobufPrefix = 'k8s\0';
+const cborPrefix = '\xd9\xd9\xf7';
+const compressedPrefix = '\0k8s';
+
+/** The size of the largest object that the API server compresses. */
+const maxDecompressed = 1472 * 1024;
 
 /** @type {Promise<Record<string, string>> | undefined} */
 let messages;
 
 /** @param {string} bytes */
-export const isKubernetes = (bytes) => bytes.startsWith(magic);
+export const isKubernetes = (bytes) =>
+  [protobufPrefix, cborPrefix, compressedPrefix].some((prefix) => bytes.startsWith(prefix));
 
 /**
- * Returns the object as YAML, or null if its kind is unknown.
- * @param {string} bytes
+ * Returns the object as YAML, or null if its kind is unknown. It throws for a malformed object.
+ * @param {string} stored
  * @returns {Promise<string | null>}
  */
-export async function readKubernetes(bytes) {
+export async function readKubernetes(stored) {
+  const bytes = stored.startsWith(compressedPrefix) ? await decompress(stored) : stored;
+  let object;
+  if (bytes.startsWith(protobufPrefix)) object = await readProtobuf(bytes);
+  else if (bytes.startsWith(cborPrefix)) object = readCBOR(bytes);
+  else object = parseJSON(toLossless(bytes));
+  // Other applications use the prefix of CBOR too.
+  return object?.apiVersion ? toYAML(object, '').replace(/^\n/, '') : null;
+}
+
+/**
+ * Returns the object in a frame, whose format internal/kv/kubeobject describes.
+ * @param {string} frame
+ */
+async function decompress(frame) {
+  const algorithm = frame.charCodeAt(4);
+  const body = toArray(frame.slice(9));
+  if (algorithm === 0) return fromArray(body);
+  if (algorithm !== 1) throw new Error('The compression algorithm is unknown.');
+  const deflated = body.slice(body.findIndex((byte) => byte < 128) + 1); // after a varint
+  const reader = new Blob([deflated])
+    .stream()
+    .pipeThrough(new DecompressionStream('deflate-raw'))
+    .getReader();
+  let object = '';
+  for (let part = await reader.read(); !part.done; part = await reader.read()) {
+    if (object.length + part.value.length > maxDecompressed) {
+      await reader.cancel();
+      throw new Error('This object is too large.');
+    }
+    object += fromArray(part.value);
+  }
+  return object;
+}
+
+/** @param {string} bytes */
+async function readProtobuf(bytes) {
   messages ??= fetch('kubernetes.json').then((response) => response.json());
   const known = await messages;
-  const all = read(toArray(bytes.slice(magic.length)), 'runtime.Unknown', known);
+  const all = read(toArray(bytes.slice(protobufPrefix.length)), 'runtime.Unknown', known);
   const { apiVersion = '', kind = '' } = all;
   const group = apiVersion.includes('/') ? apiVersion.replace(/\..*\//, '/') : `core/${apiVersion}`;
   const name = `${group}.${kind}`;
   if (!(name in known) || !all.raw) return null;
-  const object = { apiVersion, kind, ...read(toArray(atob(all.raw)), name, known) };
-  return toYAML(object, '').replace(/^\n/, '');
+  return { apiVersion, kind, ...read(toArray(atob(all.raw)), name, known) };
 }
 
 /**
