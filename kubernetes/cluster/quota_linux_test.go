@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -19,6 +18,7 @@ import (
 
 const (
 	widgetPrefix = "/registry/example.com/widgets/"
+	configPrefix = "/registry/configmaps/default/"
 	widgetsPath  = "/apis/example.com/v1/namespaces/default/widgets"
 	noSpace      = "database space exceeded"
 
@@ -36,12 +36,6 @@ spec:
       subresources: {status: {}}
       schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
 `
-	widgetEncryption = `apiVersion: apiserver.config.k8s.io/v1
-kind: EncryptionConfiguration
-resources:
-  - resources: [widgets.example.com]
-    providers: [{aesgcm: {keys: [{name: test, secret: %s}]}}]
-`
 )
 
 // TestFullQuota fills the quota of a custom resource. Other resources must stay writable, and every
@@ -50,11 +44,13 @@ func TestFullQuota(t *testing.T) {
 	if *programs == "" {
 		t.Skip("needs the Kubernetes binaries; run make suite NAME=test-kube-quota")
 	}
-	for _, encoding := range []string{"json", "cbor", "encrypted"} {
-		t.Run(encoding, func(t *testing.T) {
-			w := startWidgets(t, encoding)
+	for name, e := range encodings {
+		t.Run(name, func(t *testing.T) {
+			w := startWidgets(t, e)
 			w.mustCreate("plain", "")
-			w.mustCreate("finalized", `, "finalizers": ["example.com/cleanup"]`)
+			w.mustCreate("finalized", fmt.Sprintf(`, "finalizers": ["example.com/cleanup"],
+				"annotations": {"compressible": %q}`, strings.Repeat("x", 1000)))
+			w.checkStored(widgetPrefix+"default/finalized", e.prefix(e.customPrefix()))
 			for _, owner := range []string{"foreground", "orphan"} {
 				w.mustCreate(owner+"-child", fmt.Sprintf(`, "ownerReferences": [{"kind": "Widget",
 					"apiVersion": "example.com/v1", "name": %q, "uid": %q,
@@ -64,6 +60,7 @@ func TestFullQuota(t *testing.T) {
 			w.checkOtherResources()
 
 			w.exhaust()
+			w.checkGrowthIsRejected("widget/finalized")
 			w.mustKubectl("delete", "widget", "finalized", "--wait=false")
 			// A controller reports its cleanup, and then removes its finalizer.
 			w.mustKubectl("patch", "widget", "finalized", "--subresource=status", "--type=merge",
@@ -86,8 +83,10 @@ func TestFullQuota(t *testing.T) {
 			w.mustKubectl("delete", "widget", "orphan-child")
 			w.exhaust()
 			w.mustKubectl("delete", "widgets", "--all", "--cascade=foreground", "--wait=false")
-			w.removeFinalizers()
-			until(t, "the quota is empty", func(context.Context) bool { return w.usedBytes() == 0 })
+			w.removeFinalizers("widgets")
+			w.awaitEmpty(widgetPrefix)
+
+			w.checkLargeConfigMaps()
 		})
 	}
 }
@@ -95,11 +94,13 @@ func TestFullQuota(t *testing.T) {
 // widgets is a control plane with the custom resource Widget.
 type widgets struct {
 	*plane
-	storage *procs.Cluster
+	storage  *procs.Cluster
+	encoding encoding
 }
 
-func startWidgets(t *testing.T, encoding string, storageFlags ...string) widgets {
+func startWidgets(t *testing.T, e encoding, storageFlags ...string) widgets {
 	p := &plane{t: t, dir: t.TempDir()}
+	flags := append(e.flags(p), "--bind-address=127.0.0.1")
 	p.config = p.file("kubeconfig")
 	t.Setenv("KUBECONFIG", p.config)
 	t.Setenv("KUBECACHEDIR", p.file("cache"))
@@ -113,15 +114,6 @@ func startWidgets(t *testing.T, encoding string, storageFlags ...string) widgets
 	free, err := procs.FreePorts(1)
 	must(t, err)
 	_, port, _ := net.SplitHostPort(free[0])
-	flags := []string{"--bind-address=127.0.0.1"}
-	switch encoding {
-	case "cbor":
-		flags = append(flags, "--feature-gates=CBORServingAndStorage=true")
-	case "encrypted":
-		key := base64.StdEncoding.EncodeToString(make([]byte, 32))
-		must(t, os.WriteFile(p.file("encryption"), fmt.Appendf(nil, widgetEncryption, key), 0o600))
-		flags = append(flags, "--encryption-provider-config="+p.file("encryption"))
-	}
 	p.startAPI(storage.Endpoints(), port, flags...)
 	must(t, os.WriteFile(p.file("crd.yaml"), []byte(widgetDefinition), 0o600))
 	p.mustKubectl("create", "-f", p.file("crd.yaml"))
@@ -130,7 +122,7 @@ func startWidgets(t *testing.T, encoding string, storageFlags ...string) widgets
 		return err == nil && p.client.RESTClient().Get().AbsPath(widgetsPath).Do(ctx).Error() == nil
 	})
 	p.start("kube-controller-manager", "--controllers=garbage-collector-controller")
-	return widgets{p, storage}
+	return widgets{p, storage, e}
 }
 
 // create creates a widget with additional fields in its metadata, and returns its UID.
@@ -176,6 +168,50 @@ func (w widgets) exhaust() {
 	}
 }
 
+// checkGrowthIsRejected enlarges an object that is not being deleted, under a full quota.
+func (w widgets) checkGrowthIsRejected(object string) {
+	note := randomText(100) // about as much as a deletion adds
+	if w.encoding.encrypted {
+		note = randomText(10_000) // less cannot be told from a deletion
+	}
+	_, err := w.kubectl("annotate", object, "note="+note)
+	if err == nil || !strings.Contains(err.Error(), noSpace) {
+		w.t.Fatalf("enlarged %s under a full quota: %.200v", object, err)
+	}
+}
+
+// checkLargeConfigMaps deletes objects in protobuf. They hold real text, so that a timestamp
+// changes the compressed size of some by much more than its own length.
+func (w widgets) checkLargeConfigMaps() {
+	const count, size = 30, 300_000
+	text := w.mustKubectl("get", "--raw", "/openapi/v2")
+	for i := range count {
+		start := i * (len(text) - size) / count
+		_, err := w.client.CoreV1().ConfigMaps("default").Create(w.t.Context(), &core.ConfigMap{
+			ObjectMeta: meta.ObjectMeta{
+				Name: fmt.Sprint("large-", i), Finalizers: []string{"example.com/cleanup"},
+			},
+			BinaryData: map[string][]byte{"text": []byte(text[start:][:size])},
+		}, meta.CreateOptions{})
+		must(w.t, err)
+	}
+	w.checkStored(configPrefix+"large-0", w.encoding.prefix(protobufPrefix))
+	w.kvorum("quota", "set", "--prefix", configPrefix, "--max-bytes", "1")
+	if used := w.usedBytes(); (used < count*size/2) != w.encoding.compressed {
+		w.t.Fatalf("%d ConfigMaps of %d bytes take %d bytes", count, size, used)
+	}
+	w.checkGrowthIsRejected("configmap/other")
+	w.mustKubectl("delete", "configmaps", "--all", "--wait=false")
+	w.removeFinalizers("configmaps")
+	w.awaitEmpty(configPrefix)
+}
+
+func (w widgets) checkStored(key, prefix string) {
+	if value := w.kvorum("get", key); !strings.HasPrefix(value, prefix) {
+		w.t.Fatalf("%s is stored as %.20q, want the prefix %q", key, value, prefix)
+	}
+}
+
 func (w widgets) checkOtherResources() {
 	ctx, configMaps := w.t.Context(), w.client.CoreV1().ConfigMaps("default")
 	informer := w.inform("configmaps", &core.ConfigMap{})
@@ -194,13 +230,20 @@ func (w widgets) checkOtherResources() {
 	w.kvorum("status")
 }
 
-// removeFinalizers acts as the controller of the runaway widgets.
-func (w widgets) removeFinalizers() {
-	names := strings.Fields(w.mustKubectl("get", "widgets", "-o", "name"))
+// removeFinalizers acts as the controller of a resource.
+func (w widgets) removeFinalizers(resource string) {
+	names := strings.Fields(w.mustKubectl("get", resource, "-o", "name"))
 	w.mustKubectl(append([]string{"patch", "--type=merge", "-p",
 		`{"metadata": {"finalizers": null}}`}, names...)...)
 }
 
+// awaitEmpty waits until a quota has no keys, and deletes it.
+func (w widgets) awaitEmpty(prefix string) {
+	until(w.t, "the quota is empty", func(context.Context) bool { return w.usedBytes() == 0 })
+	w.kvorum("quota", "delete", "--prefix", prefix)
+}
+
+// usedBytes returns the usage of the only quota.
 func (w widgets) usedBytes() int64 {
 	var list []struct{ Bytes int64 }
 	must(w.t, json.Unmarshal([]byte(w.kvorum("quota", "list", "-o", "json")), &list))

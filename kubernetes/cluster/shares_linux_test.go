@@ -9,6 +9,7 @@ import (
 
 	core "k8s.io/api/core/v1"
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 )
 
 // TestFullQuotaWithShares floods a store that mostly holds Secrets, first with widgets and then
@@ -17,9 +18,9 @@ func TestFullQuotaWithShares(t *testing.T) {
 	if *programs == "" {
 		t.Skip("needs the Kubernetes binaries; run make suite NAME=test-kube-quota")
 	}
-	for _, encoding := range []string{"json", "cbor", "encrypted"} {
-		t.Run(encoding, func(t *testing.T) {
-			w := startWidgets(t, encoding, "--kubernetes-shares", "--quota-backend-bytes=16777216")
+	for name, e := range encodings {
+		t.Run(name, func(t *testing.T) {
+			w := startWidgets(t, e, "--kubernetes-shares", "--quota-backend-bytes=16777216")
 			w.mustKubectl("create", "serviceaccount", "default")
 			for range 100 {
 				must(t, w.createSecret(100_000))
@@ -51,6 +52,15 @@ func TestFullQuotaWithShares(t *testing.T) {
 			must(t, w.createSecret(2000))
 			w.mustKubectl("delete", "pod", "p0", "p1")
 
+			// Deletions keep their part of the allowance when updates have used up theirs.
+			w.enlargeWidgets(next, 4000)
+			if !e.encrypted { // a small encrypted update counts as a step of a deletion
+				w.enlargeWidgets(next, 200)
+			}
+			for i := range 10 {
+				w.mustKubectl("delete", "widget", fmt.Sprint("w", i+2), "--wait=false")
+			}
+
 			// The finalizer may be removed after the deletion has begun, or before.
 			const release = `{"metadata": {"finalizers": null}}`
 			w.mustKubectl("delete", "widget", "w0", "--wait=false")
@@ -63,7 +73,7 @@ func TestFullQuotaWithShares(t *testing.T) {
 	}
 }
 
-var padding = strings.Repeat("x", 40_000)
+var padding = randomText(40_000)
 
 // flood creates objects until one is rejected, and returns the number of that object.
 func (w widgets) flood(create func(int) error) int {
@@ -74,6 +84,16 @@ func (w widgets) flood(create func(int) error) int {
 		}
 		must(w.t, err)
 	}
+}
+
+// enlargeWidgets adds annotations of a size to the first widgets in turn, until one is rejected.
+func (w widgets) enlargeWidgets(count, size int) {
+	w.flood(func(i int) error {
+		patch := fmt.Appendf(nil, `{"metadata": {"annotations": {"a%d-%d": %q}}}`, size, i,
+			randomText(size))
+		return w.client.RESTClient().Patch(types.MergePatchType).
+			AbsPath(widgetsPath, fmt.Sprint("w", i%count)).Body(patch).Do(w.t.Context()).Error()
+	})
 }
 
 func (w widgets) createSecret(bytes int) error {
