@@ -37,19 +37,20 @@ DECISION_FILES = internal/lifecycle/decide.go $(addprefix internal/recovery/,cho
 	$(addprefix internal/feature/logical/,activate.go divergence.go merge.go removal.go retention.go step.go \
 	  succession.go survivor.go) internal/storage/datadir/pairing.go
 CUTOVER_TESTS = MigrationWithFaults|LeaderLoss|Cutover|LastEtcd|LastReplacement|HoldByOne|HoldOfAMember|NativeProtocol|MinorityStays
-# The cache directory of the Kubernetes binaries.
-KUBE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kvorum/kube-1.37.3
+# The Kubernetes release for the suites with a real control plane, or "latest" for the newest one.
+KUBE_VERSION ?= 1.38.0
+ifeq ($(KUBE_VERSION),latest)
+override KUBE_VERSION := $(or $(shell $(GO) list -m -f '{{slice .Version 1}}' k8s.io/kubernetes@latest),\
+	$(error failed to find the latest Kubernetes release))
+endif
+# The directory of its binaries. They are built if it does not exist.
+KUBE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kvorum/kube-$(KUBE_VERSION)
 DEPLOY_PLATFORMS = $(if $(filter file,$(origin PLATFORMS)),linux/amd64,$(PLATFORMS))
 
 # The steps that several rows share.
 SYSTEM_TEST = cd test && $(GO) test -count=1
 BUILD_HELM = cd kubernetes/chart && CGO_ENABLED=0 $(GO) build -o $(CURDIR)/bin/helm helm.sh/helm/v4/cmd/helm
-# The API server does not start without a version.
-BUILD_KUBE = test -e $(KUBE) || { cd test/harness/programs/kube && \
-	CGO_ENABLED=0 $(GO) build -o $(KUBE).new/ -trimpath -ldflags "-s -w \
-	-X k8s.io/component-base/version.gitVersion=v$(subst kube-,,$(notdir $(KUBE))) \
-	-X k8s.io/component-base/version.gitMajor=1 -X k8s.io/component-base/version.gitMinor=37" \
-	tool && mv $(KUBE).new $(KUBE); }
+BUILD_KUBE = test -e $(KUBE) || GO="$(GO)" test/harness/programs/build-kube.sh $(KUBE_VERSION) $(KUBE)
 BUILD_SIM_MACHINES = cd test && overlay=$$($(GO) run ./harness/simos/overlay .build/overlay) && \
 	CGO_ENABLED=0 $(GO) test -c -vet=off -tags simos -overlay "$$overlay" $(BUILD_FLAGS) \
 	-o .build/ ./harness/simos ./procedures/drills ./procedures/operator
@@ -232,7 +233,8 @@ suite.test-pods = $(GO) test ./deploy -run TestPods -count=1 -v -args -pods
 ## run the Kubernetes API server's storage tests against Kvorum
 define suite.test-kube-storage
 CGO_ENABLED=0 $(GO) build -o bin/kvorum ./cmd/kvorum
-cd test/etcd/kube && KVORUM_BIN=$(CURDIR)/bin/kvorum $(GO) test -vet=off -count=1 -timeout 20m -v k8s.io/apiserver/pkg/storage/etcd3
+cd test/etcd/kube && GOTOOLCHAIN=auto KVORUM_BIN=$(CURDIR)/bin/kvorum $(GO) test -vet=off -count=1 -p 1 \
+  -timeout 40m -v $(addprefix k8s.io/apiserver/pkg/,storage/etcd3 storage/cacher registry/generic/registry) $(ARGS)
 endef
 ## run the manifests on a real control plane backed by Kvorum
 define suite.test-kube-cluster

@@ -1,4 +1,9 @@
-// Package kube imports the Kubernetes storage package to pin its version in go.mod.
+// Package kube imports the packages of the Kubernetes API server whose tests run against Kvorum, so
+// that go.mod has their version and the dependencies of those tests.
 package kube
 
-import _ "k8s.io/apiserver/pkg/storage/etcd3"
+import (
+	_ "k8s.io/apiserver/pkg/registry/generic/registry"
+	_ "k8s.io/apiserver/pkg/storage/cacher"
+	_ "k8s.io/apiserver/pkg/storage/etcd3"
+)

@@ -24,6 +24,8 @@ type Config struct {
 	Name, Dir      string
 	InitialCluster string
 	UnsafeNoFsync  bool
+	// QuotaBackendBytes is 0 for the default.
+	QuotaBackendBytes int64
 
 	ListenPeerUrls, AdvertisePeerUrls     []url.URL
 	ListenClientUrls, AdvertiseClientUrls []url.URL
@@ -94,6 +96,7 @@ func StartEtcd(c *Config) (*Etcd, error) {
 		"--listen-client-urls", join(c.ListenClientUrls),
 		"--advertise-client-urls", join(c.AdvertiseClientUrls),
 		"--watch-progress-notify-interval", c.WatchProgressNotifyInterval.String(),
+		fmt.Sprintf("--quota-backend-bytes=%d", c.QuotaBackendBytes),
 		fmt.Sprintf("--unsafe-no-fsync=%v", c.UnsafeNoFsync))
 	output, err := s.process.StderrPipe()
 	if err != nil {
