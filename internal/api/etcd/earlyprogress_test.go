@@ -113,7 +113,7 @@ func TestReadOfTheRevisionNotifies(t *testing.T) {
 		want int64
 	}{
 		"Kubernetes":           {&pb.RangeRequest{Key: key, Limit: 1}, 2},
-		"etcd's cache package": {&pb.RangeRequest{Key: []byte("/pods/"), CountOnly: true}, 2},
+		"etcd's cache package": {&pb.RangeRequest{Key: []byte("/pods/"), CountOnly: true}, 1},
 		"serializable":         {&pb.RangeRequest{Key: key, Serializable: true}, 1},
 		"old revision":         {&pb.RangeRequest{Key: key, Revision: 1}, 1},
 		"list":                 {&pb.RangeRequest{Key: key, RangeEnd: []byte("/pods0")}, 1},

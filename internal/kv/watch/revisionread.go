@@ -1,17 +1,14 @@
 package watch
 
-import "strings"
-
 // revisionReader identifies the reads by which a cache learns the revision that it must wait for:
-// they come from the connection of its watch, and name the prefix that it watches.
+// they come from the connection of its watch, and name the parent of the prefix that it watches.
 type revisionReader struct {
 	connection any
-	// prefix lacks a trailing slash, which Kubernetes has in the watch but not in the read.
-	prefix string
+	prefix     string
 }
 
 func (w *watcher) revisionReader() revisionReader {
-	return revisionReader{w.stream.Connection, strings.TrimSuffix(w.interval.start, "/")}
+	return revisionReader{w.stream.Connection, w.interval.start}
 }
 
 // followReads makes RevisionRead notify w, if w can belong to a cache. The caller holds the hub's
@@ -37,20 +34,22 @@ func (h *Hub) stopFollowingReads(w *watcher) {
 }
 
 // RevisionRead reports that a linearizable read of key has returned the revision to a client. If
-// that client watches the key as a prefix, and has requested progress before, the read counts as
-// another request. A cache would send that request next, but waits up to 100 ms between two.
+// that client watches the keys below key + "/", and has requested progress before, the read counts
+// as another request. Kubernetes would send that request next, but waits up to 100 ms between two.
 func (h *Hub) RevisionRead(connection any, key []byte, revision int64) {
 	if !h.hasRevisionReaders.Load() {
 		return
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	w := h.revisionReaders[revisionReader{connection, strings.TrimSuffix(string(key), "/")}]
+	// etcd's cache package reads exactly the prefix that it watches, and must not match. With
+	// concurrent reads, it would receive consecutive revisions, and discard the last one.
+	w := h.revisionReaders[revisionReader{connection, string(key) + "/"}]
 	switch {
 	case w == nil:
 	case h.revision < revision:
-		// The store publishes a revision just before it reports it to the hub. etcd's cache package
-		// discards a notification that is one revision ahead, so an older one could stall it.
+		// The store publishes a revision just before it reports it to the hub. An older revision
+		// would not end the client's wait.
 	case w.stream.progressRevision >= revision || h.hasDeliveredNewest(w):
 		// The client has the revision, or is about to receive it.
 	case len(w.stream.control) >= maxControl:

@@ -30,6 +30,7 @@ func progressOf(s *Stream) (revisions []int64) {
 func TestRevisionRead(t *testing.T) {
 	silent := podCache
 	silent.Notify = false
+	bare := Spec{Key: []byte("/pods"), End: []byte("/podt"), Notify: true}
 	for _, c := range []struct {
 		name, connection, key string
 		spec                  Spec
@@ -38,7 +39,8 @@ func TestRevisionRead(t *testing.T) {
 		want                  []int64
 	}{
 		{"Kubernetes", "client", "/pods", podCache, false, 2, []int64{2}},
-		{"etcd's cache package", "client", "/pods/", podCache, false, 2, []int64{2}},
+		{"etcd's cache package", "client", "/pods/", podCache, false, 2, nil},
+		{"that package without a slash", "client", "/pods", bare, false, 2, nil},
 		{"another client", "other", "/pods", podCache, false, 2, nil},
 		{"a watched key", "client", "/pods/a", podCache, false, 2, nil},
 		{"no progress_notify", "client", "/pods", silent, false, 2, nil},
