@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/internal/util/arena"
 	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
@@ -55,6 +56,20 @@ func (a rangeResponse) AppendTo(b []byte) []byte {
 		b = appendKeyValue(b, kv)
 	}
 	return appendRangeTotals(b, a.RangeResponse)
+}
+
+// borrowedRangeResponse is a response whose pairs are in an arena. It can be encoded only once.
+type borrowedRangeResponse struct {
+	rangeResponse
+	memory *arena.Arena
+}
+
+// AppendTo implements grpcserver.Appender.
+func (a borrowedRangeResponse) AppendTo(b []byte) []byte {
+	b = a.rangeResponse.AppendTo(b)
+	a.Kvs = nil // a later use must not see the pairs of another client
+	a.memory.Free()
+	return b
 }
 
 // appendRangeTotals appends the fields of a RangeResponse that follow its key-value pairs.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/grpcserver"
 	"github.com/kvorum/kvorum/internal/member/request"
+	"github.com/kvorum/kvorum/internal/util/arena"
 )
 
 // Observer is notified of inline calls: calls that the transport starts without a goroutine. They
@@ -125,10 +126,17 @@ func (c *inlineCall) Finish(cause error) (proto.Message, grpcserver.Progress, er
 
 // Wait implements grpcserver.Call.
 func (c *inlineCall) Wait(ctx context.Context) (proto.Message, error) {
-	if req, ok := c.req.(*pb.RangeRequest); ok {
-		ctx = withLargeRanges(ctx, req)
+	req, isRange := c.req.(*pb.RangeRequest)
+	if !isRange {
+		return c.end(c.member.Requests.Wait(ctx, c.Pending))
 	}
-	return c.end(c.member.Requests.Wait(ctx, c.Pending))
+	memory := new(arena.Arena)
+	ctx = arena.With(withLargeRanges(ctx, req), memory)
+	resp, err := c.end(c.member.Requests.Wait(ctx, c.Pending))
+	if err != nil {
+		return nil, err
+	}
+	return borrowedRangeResponse{resp.(rangeResponse), memory}, nil
 }
 
 // end reports the result to the observer and the request log, and converts it for the client.

@@ -67,7 +67,7 @@ func (s *State) verifyMatches(matches []index.Match) error {
 	}
 	err := list.ReadRecords(context.Background(), all, func(i int, encoded []byte) error {
 		m := matches[i]
-		r, err := record.DecodeCopy(encoded, m.Main)
+		r, err := record.DecodeCopy(encoded, m.Main, nil)
 		if err != nil {
 			return err
 		}

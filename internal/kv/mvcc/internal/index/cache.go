@@ -1,6 +1,7 @@
 package index
 
 import (
+	"bytes"
 	"sync"
 	"sync/atomic"
 
@@ -100,6 +101,19 @@ func (c *Cache) Keep(e *Entry, value []byte, mayEvict bool) {
 	c.pushLocked(e, &value)
 	if !uncommitted {
 		c.committed = len(c.queue)
+	}
+}
+
+// KeepCopy is like Keep without mayEvict, for a value whose memory will be reused.
+func (c *Cache) KeepCopy(e *Entry, value []byte) {
+	if len(value) > MaxCachedBytes || e.value.Load() != nil {
+		return
+	}
+	c.mu.Lock()
+	fits := c.used+cacheCost(value) <= c.budget
+	c.mu.Unlock()
+	if fits {
+		c.Keep(e, bytes.Clone(value), false)
 	}
 }
 

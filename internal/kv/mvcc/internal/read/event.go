@@ -69,7 +69,7 @@ func (rd *Reader) Events(
 		if err != nil {
 			return nil, 0, err
 		}
-		r, err := record.DecodeCopy(encoded, rev.Main)
+		r, err := record.DecodeCopy(encoded, rev.Main, nil)
 		if err != nil {
 			return nil, 0, err
 		}

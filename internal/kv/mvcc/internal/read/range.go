@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
+	"github.com/kvorum/kvorum/internal/util/arena"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
@@ -43,7 +44,8 @@ type Result struct {
 // order and target, filters, keys_only and count_only. The request must already be validated. Range
 // may run concurrently with a Writer, and sees either all or none of its changes.
 //
-// The caller may retain the result, but must not modify its values, which the cache shares.
+// The caller may retain the result, but must not modify its values, which the cache shares. If ctx
+// has an arena.Arena, the result is valid only until that is freed.
 //
 // The result is charged to the budget.Reservation in ctx. A get from the cache is charged after it
 // is built, because it copies no value. Any other result is charged before its values are loaded,
@@ -66,6 +68,9 @@ func (rd *Reader) Range(ctx context.Context, req *pb.RangeRequest) (*Result, err
 		}
 		found.memory = memory
 		found.narrow(&o)
+		if len(found.matches) > fewKeys {
+			found.arena = arena.From(ctx)
+		}
 		kvs, err := found.fetch(ctx)
 		found.release()
 		if errors.Is(err, record.ErrPruned) && try < maxTries {

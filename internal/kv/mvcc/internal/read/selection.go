@@ -7,6 +7,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
+	"github.com/kvorum/kvorum/internal/util/arena"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
@@ -37,6 +38,8 @@ type selection struct {
 	cache *index.Cache
 	// memory, if set, is charged for the pairs that fetch loads.
 	memory *budget.Reservation
+	// arena, if set, holds the pairs that fetch loads from Pebble.
+	arena *arena.Arena
 	// chargedBytes is the total that fetch has charged to memory.
 	chargedBytes int64
 
@@ -76,7 +79,7 @@ func (s *selection) fetch(ctx context.Context) ([]*mvccpb.KeyValue, error) {
 	kvs := make([]*mvccpb.KeyValue, len(s.matches))
 	decode := func(i int, encoded []byte) error {
 		m := s.matches[i]
-		r, err := record.DecodeCopy(encoded, m.Rev.Main)
+		r, err := record.DecodeCopy(encoded, m.Rev.Main, s.arena)
 		if err != nil {
 			return err
 		}
@@ -192,6 +195,10 @@ func (s *selection) keep(kvs []*mvccpb.KeyValue) {
 		switch {
 		case !m.IsLatest():
 			// An entry has a place only for its latest value.
+		case s.arena != nil:
+			if !s.transient {
+				s.cache.KeepCopy(m.Entry, kvs[i].Value)
+			}
 		case s.horizon > 0:
 			s.cache.KeepStored(m.Entry, kvs[i].Value, s.horizon)
 		case !s.transient:

@@ -1,13 +1,14 @@
 package record
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 
 	"github.com/klauspost/compress/s2"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/kvorum/kvorum/internal/util/arena"
 )
 
 // ErrMalformed is wrapped by errors for records that this package could not have written.
@@ -166,18 +167,19 @@ func (r *Record) Expand(buffer *[]byte) error {
 	return nil
 }
 
-// DecodeCopy is like Decode, but the result has its value and does not alias b.
-func DecodeCopy(b []byte, main int64) (Record, error) {
+// DecodeCopy is like Decode, but the result has its value and does not alias b. Its memory comes
+// from the arena, which may be nil.
+func DecodeCopy(b []byte, main int64, memory *arena.Arena) (Record, error) {
 	if len(b) == 0 || b[0]&flagCompressed == 0 {
-		return Decode(bytes.Clone(b), main) // one allocation for the key and the value
+		return Decode(memory.Clone(b), main) // one allocation for the key and the value
 	}
 	r, err := Decode(b, main)
 	if err != nil {
 		return r, err
 	}
-	r.Key = bytes.Clone(r.Key)
-	r.Attribution = bytes.Clone(r.Attribution)
-	err = r.Expand(new([]byte))
+	r.Key = memory.Clone(r.Key)
+	r.Attribution = memory.Clone(r.Attribution)
+	err = r.Expand(new(memory.Alloc(r.OmittedBytes)))
 	return r, err
 }
 

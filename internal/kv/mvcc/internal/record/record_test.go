@@ -91,7 +91,7 @@ func TestMalformedRecords(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r, err := DecodeCopy(b, c.main); !errors.Is(err, ErrMalformed) {
+		if r, err := DecodeCopy(b, c.main, nil); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s: %+v, %v", name, r, err)
 		}
 	}
@@ -114,7 +114,7 @@ func FuzzDecodeRecord(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if full, err := DecodeCopy(b, main); err == nil && len(full.Value) != r.ValueBytes() {
+		if full, err := DecodeCopy(b, main, nil); err == nil && len(full.Value) != r.ValueBytes() {
 			t.Errorf("%x: a value of %d bytes expands to %d", b, r.ValueBytes(), len(full.Value))
 		}
 		again, err := Decode(Append(nil, main, r), main)
