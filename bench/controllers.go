@@ -154,7 +154,8 @@ func (a *apiServer) runKubelet(ctx context.Context, namespace string) error {
 			Object struct{ Metadata struct{ Name string } }
 		}
 		if err := events.Decode(&e); err != nil {
-			return errors.Join(fmt.Errorf("the watch of the pods failed: %w", err), context.Cause(ctx))
+			err = errors.Join(err, context.Cause(ctx))
+			return fmt.Errorf("the watch of the pods failed: %w", err)
 		}
 		if e.Type != "ADDED" {
 			continue

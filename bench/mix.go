@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +25,8 @@ const (
 	mixListEvery, mixPageKeys = time.Second, 500
 	// mixCompactEvery is the API server's compaction interval.
 	mixCompactEvery = 5 * time.Minute
+	// mixCheckKeys is the size of the pages with which an API server checks its cache.
+	mixCheckKeys = 10_000
 	// mixProgressEvery is the minimum time between an API server's progress requests.
 	mixProgressEvery = 100 * time.Millisecond
 	mixQuotaBytes    = 8 << 30
@@ -93,13 +96,14 @@ func (m *mix) run(ctx context.Context, rate int, d time.Duration) (hammer.Figure
 	defer background.Wait()
 	defer fail(nil)
 	m.caches = nil
+	watching := clientv3.WithRequireLeader(ctx)
 	for _, client := range m.clients {
 		pods := &watchCache{watcher: clientv3.NewWatcher(client), read: make(chan struct{}, 1)}
 		leases := &watchCache{watcher: clientv3.NewWatcher(client)}
 		m.caches = append(m.caches, pods)
-		background.Go(func() { fail(m.watch(ctx, pods, podPrefix, revision+1)) })
-		background.Go(func() { fail(m.watch(ctx, leases, nodeLeasePrefix, revision+1)) })
-		background.Go(func() { fail(pods.requestProgress(ctx)) })
+		background.Go(func() { fail(m.watch(watching, pods, podPrefix, revision+1)) })
+		background.Go(func() { fail(m.watch(watching, leases, nodeLeasePrefix, revision+1)) })
+		background.Go(func() { fail(pods.requestProgress(watching)) })
 	}
 	var periodic sync.WaitGroup
 	var listErr, compactErr error
@@ -194,7 +198,7 @@ func (m *mix) newWorker(n int) hammer.ClientFunc {
 func (m *mix) watch(ctx context.Context, c *watchCache, prefix string, from int64) error {
 	defer c.watcher.Close()
 	for resp := range c.watcher.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithRev(from),
-		clientv3.WithProgressNotify(), clientv3.WithPrevKV()) {
+		clientv3.WithProgressNotify()) {
 		if err := resp.Err(); err != nil {
 			return fmt.Errorf("the watch of %s failed: %w", prefix, err)
 		}
@@ -207,7 +211,7 @@ func (m *mix) watch(ctx context.Context, c *watchCache, prefix string, from int6
 // get sends the requests of a consistent read from the cache. It does not wait for the watch,
 // because the apiserver part measures that wait.
 func (c *watchCache) get(ctx context.Context, client *clientv3.Client) error {
-	resp, err := client.Get(ctx, podPrefix)
+	resp, err := client.Get(ctx, strings.TrimSuffix(podPrefix, "/"), clientv3.WithLimit(1))
 	if err != nil {
 		return err
 	}
@@ -272,7 +276,8 @@ func (m *mix) compactionTimes(d time.Duration) (times []time.Duration) {
 	return times
 }
 
-// compact compacts at the given times from now.
+// compact compacts at the given times from now. The API servers check their caches about as often,
+// so that follows each compaction.
 func (m *mix) compact(ctx context.Context, times []time.Duration) error {
 	began := time.Now()
 	for _, at := range times {
@@ -282,6 +287,26 @@ func (m *mix) compact(ctx context.Context, times []time.Duration) error {
 			return fmt.Errorf("failed to compact: %w", err)
 		}
 		m.nextCompaction = resp.Header.Revision
+		for _, client := range m.clients {
+			for _, prefix := range []string{podPrefix, nodeLeasePrefix} {
+				if err := checkCache(ctx, client, prefix, resp.Header.Revision); err != nil {
+					return fmt.Errorf("failed to list %s: %w", prefix, err)
+				}
+			}
+		}
 	}
 	return nil
+}
+
+// checkCache reads a whole resource at a revision, as an API server does to verify its cache.
+func checkCache(ctx context.Context, c *clientv3.Client, prefix string, revision int64) error {
+	for from := prefix; ; {
+		page, err := listStream(ctx, c, from, clientv3.WithRev(revision),
+			clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix)),
+			clientv3.WithLimit(mixCheckKeys))
+		if err != nil || !page.More {
+			return err
+		}
+		from = string(page.Kvs[len(page.Kvs)-1].Key) + "\x00"
+	}
 }

@@ -13,7 +13,7 @@ const (
 	noFsyncPuts, noFsyncBytes = 10_000, 2000
 )
 
-// measureNoFsync runs a member as envtest and kind do.
+// measureNoFsync runs a member as envtest does.
 func measureNoFsync(ctx context.Context, s *session) error {
 	return s.compareRuns(ctx, toolPutFactor*s.runs, []line{
 		{Condition: noFsyncTitle, Metric: rateMetric, Format: "%.0f", AtLeast: 1.2},
