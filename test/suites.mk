@@ -236,6 +236,12 @@ CGO_ENABLED=0 $(GO) build -o bin/kvorum ./cmd/kvorum
 cd test/etcd/kube && GOTOOLCHAIN=auto KVORUM_BIN=$(CURDIR)/bin/kvorum $(GO) test -vet=off -count=1 -p 1 \
   -timeout 40m -v $(addprefix k8s.io/apiserver/pkg/,storage/etcd3 storage/cacher registry/generic/registry) $(ARGS)
 endef
+## run controller-runtime's own tests on envtest, with Kvorum or with the program ETCD
+define suite.test-envtest
+$(BUILD)
+$(BUILD_KUBE)
+GO="$(GO)" test/etcd/envtest.sh $(KUBE) $(or $(ETCD),bin/kvorum) $(ARGS)
+endef
 ## run the manifests on a real control plane backed by Kvorum
 define suite.test-kube-cluster
 $(BUILD)
@@ -376,7 +382,12 @@ endef
 ## compare with etcd through a real API server
 define suite.bench-kube
 $(BUILD_KUBE)
-cd bench && KUBE_APISERVER_BIN=$(KUBE)/kube-apiserver $(GO) run . --only apiserver $(ARGS)
+cd bench && KUBE_APISERVER_BIN=$(KUBE)/kube-apiserver $(GO) run . --only apiserver,verbs,controllers $(ARGS)
+endef
+## fail if a claim of the README does not hold; KUBE_VERSION=latest builds the newest Kubernetes
+define suite.bench-claims
+$(BUILD_KUBE)
+cd bench && KUBE_APISERVER_BIN=$(KUBE)/kube-apiserver $(GO) run . headline --check $(ARGS)
 endef
 ## search all RPCs and options for the worst ratios to etcd
 suite.bench-search = cd bench && $(GO) run . --only search,reconnect $(ARGS)

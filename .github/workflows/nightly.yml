@@ -29,6 +29,7 @@ jobs:
           - suite NAME=test-pods
           - suite NAME=test-kube-storage
           - suite NAME=test-kube-cluster,test-kube-migration
+          - suite NAME=bench-claims,test-kube-quota,test-envtest KUBE_VERSION=latest
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     steps:

@@ -1,0 +1,21 @@
+#!/usr/bin/env bash
+# Usage: envtest.sh KUBE PROGRAM [GO TEST FLAGS]
+#
+# Runs those tests of controller-runtime that start a control plane, unchanged. The directory KUBE
+# has kube-apiserver and kubectl, and PROGRAM, Kvorum or etcd, is their store.
+set -euo pipefail
+go=${GO:-go} module=sigs.k8s.io/controller-runtime@v0.25.3
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+KUBEBUILDER_ASSETS=$(realpath -e "$1")
+ln -s "$(realpath -e "$2")" "$work/etcd"
+export KUBEBUILDER_ASSETS TEST_ASSET_ETCD=$work/etcd GOTOOLCHAIN=auto CGO_ENABLED=0
+shift 2
+
+cd "$work"
+"$go" mod download "$module"
+cd "$("$go" list -m -f '{{.Dir}}' "$module")"
+mapfile -t packages < <(grep -rlE --include='*_test.go' '(envtest\.|&)(Environment|Etcd)\{' ./pkg |
+  xargs dirname | sort -u)
+# One package at a time, so that the durations of two programs can be compared.
+"$go" test -vet=off -count=1 -p 1 -timeout 20m "$@" "${packages[@]}"
