@@ -2,8 +2,10 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net/http"
 	"strconv"
@@ -24,6 +26,9 @@ type verbTarget struct {
 	*apiServer
 	name string // of the pod, and of the label of the ConfigMaps
 	pod  string // the latest JSON of the pod
+	// events decodes the watch of the pod.
+	watch  io.Closer
+	events *json.Decoder
 }
 
 func (t *verbTarget) podPath() string { return namespacePath + "pods/" + t.name }
@@ -62,15 +67,7 @@ var apiVerbs = []struct {
 		return t.call(ctx, http.MethodPatch, t.podPath()+"?fieldManager=bench", applyPatchType,
 			`{"apiVersion":"v1","kind":"Pod","metadata":{"labels":{"applied":"yes"}}}`)
 	}},
-	{name: "watch, until the first event", run: func(ctx context.Context, t *verbTarget) error {
-		events, err := t.send(ctx, http.MethodGet, namespacePath+"pods?watch=1", "")
-		if err != nil {
-			return err
-		}
-		defer events.Close()
-		_, err = events.Read(make([]byte, 1))
-		return err
-	}},
+	{name: "watch a patch", prepare: openWatch, run: awaitPatch},
 	{name: "delete", run: func(ctx context.Context, t *verbTarget) error {
 		return t.call(ctx, http.MethodDelete, t.podPath(), jsonType, "")
 	}},
@@ -95,6 +92,30 @@ var apiVerbs = []struct {
 			return t.expect(ctx, namespacePath+"events", fmt.Sprint("event-", apiEvents-1))
 		},
 	},
+}
+
+// openWatch waits for the first event of a watch. Kubernetes 1.38 starts a watch at the next tick
+// of a 100 ms timer, so timing that would show only how early in the period the other verbs end.
+func openWatch(ctx context.Context, t *verbTarget) error {
+	watch, err := t.send(ctx, http.MethodGet, namespacePath+"pods?watch=1", "")
+	if err != nil {
+		return err
+	}
+	t.watch = watch
+	t.events = json.NewDecoder(watch)
+	return t.events.Decode(new(struct{}))
+}
+
+// awaitPatch changes the pod, and waits until its watch has reported the change.
+func awaitPatch(ctx context.Context, t *verbTarget) error {
+	defer t.watch.Close()
+	err := t.call(ctx, http.MethodPatch, t.podPath(), mergePatchType,
+		`{"metadata":{"labels":{"step":"watched"}}}`)
+	var event json.RawMessage
+	for err == nil && !strings.Contains(string(event), `"step":"watched"`) {
+		err = t.events.Decode(&event)
+	}
+	return err
 }
 
 // measureAPIVerbs times each verb of the Kubernetes API while another resource is written.
