@@ -38,7 +38,7 @@ func (s *settings) eachVariable(in Input, f func(variable, name, text string) er
 				}
 			case known && isScriptVariable(variable, text):
 				s.warn("ignoring an environment variable that belongs to another program",
-					"environment-variable", variable)
+					"environment-variable", variable, "name-for-kvorum", ownPrefix+rest)
 			case known:
 				if err := f(variable, name, text); err != nil {
 					return err

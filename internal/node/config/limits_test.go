@@ -41,6 +41,7 @@ func TestImplausibleValuesOfEtcdStart(t *testing.T) {
 	}
 	ping := func(c *node.Config) any { return c.GRPC.PingTimeout }
 	progress := func(c *node.Config) any { return c.Server.WatchProgressInterval }
+	noSync := func(c *node.Config) any { return c.Server.UnsafeNoSync }
 	validity := func(c *node.Config) any { return c.PeerTLS.ValidYears }
 	for _, c := range []struct {
 		args, file    string
@@ -54,6 +55,7 @@ func TestImplausibleValuesOfEtcdStart(t *testing.T) {
 		{"--grpc-keepalive-timeout=10us", "", ping, "20s", "too short"},
 		{"", "grpc-keepalive-timeout: 20000000", ping, "20s", "no unit"},
 		{"", "watch-progress-notify-interval: 5", progress, "5ns", "no unit"},
+		{"--unsafe-no-fsync", "", noSync, "true", "can lose acknowledged writes"},
 		{"--peer-auto-tls --self-signed-cert-validity=3650", "", validity, "1000", "in years"},
 	} {
 		cfg, warnings, err := load(t, c.args, c.file)

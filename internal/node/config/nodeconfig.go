@@ -319,6 +319,10 @@ func (s *builder) addSettings() error {
 	c.MaxRequestBytes = s.maxRequestBytes()
 	c.MaxTxnOps = s.within("max-txn-ops", 1, math.MaxInt)
 	c.NoEarlyProgress = !f.Bool("watch-early-progress")
+	if c.UnsafeNoSync && !s.forCommand {
+		f.Warn("--unsafe-no-fsync is set: while this is the only member, a crash of the machine " +
+			"can lose acknowledged writes")
+	}
 
 	c.AuthTokenTTL = time.Duration(min(f.Number("auth-token-ttl"), math.MaxInt32)) * time.Second
 	c.BcryptCost = s.within("bcrypt-cost", 4, maxBcryptCost)

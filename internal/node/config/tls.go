@@ -150,9 +150,12 @@ func (s *builder) checkPlaintext(p tlsPort) error {
 		// The CA also verifies servers. For a member with data, the flags need not name those.
 		isSwitching = started
 	}
+	// A change of only the listen URLs would cut a running member off from its peers and clients.
+	remedy := fmt.Sprintf("use https in both --%s and the advertised URLs (in a running cluster, "+
+		"first read docs/operations/tls.md)", p.listenFlag())
 	problem := func(flag string) string {
-		return fmt.Sprintf("--%s has no effect, because no %s URL uses TLS: use https in --%s",
-			flag, p.kind, p.listenFlag())
+		return fmt.Sprintf("--%s has no effect, because no %s URL uses TLS: %s",
+			flag, p.kind, remedy)
 	}
 	switch {
 	case flag != "" && isSwitching:
@@ -163,7 +166,7 @@ func (s *builder) checkPlaintext(p tlsPort) error {
 			"a proxy verifies the certificates", problem(flag), p.prefix)
 	case unused != "":
 		s.flags.Warn(fmt.Sprintf("%s traffic is not encrypted despite --%s, because no %[1]s URL "+
-			"uses TLS: use https in --%[3]s", p.kind, unused, p.listenFlag()))
+			"uses TLS: %[3]s", p.kind, unused, remedy))
 	}
 	return nil
 }

@@ -89,6 +89,9 @@ func TestCertificateRestrictionsMustTakeEffect(t *testing.T) {
 		if err != nil || !strings.Contains(warnings, want) {
 			t.Errorf("%s: error %v, warnings %s", flags, err, warnings)
 		}
+		if !strings.Contains(warnings, "and the advertised URLs") {
+			t.Errorf("%s: the advice would disconnect a running member: %s", flags, warnings)
+		}
 	}
 	cases[metrics+"--auto-tls"] = ""
 	for args, want := range cases {
