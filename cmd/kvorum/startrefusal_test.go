@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -105,13 +106,19 @@ func TestCheckConfigReadsTheEnvironmentAsSystemd(t *testing.T) {
 	}
 	dir := t.TempDir()
 	s, _ := newMember(t, dir, "a")
-	check := func(content string) []string {
-		path := filepath.Join(dir, "environment")
-		must(t)(nil, os.WriteFile(path, []byte(content), 0o600))
-		return slices.Insert(s.checkConfig(), 2, "--env-file="+path)
+	check := func(files ...string) []string {
+		args := s.checkConfig()
+		for i, content := range files {
+			path := filepath.Join(dir, fmt.Sprint("environment-", i))
+			must(t)(nil, os.WriteFile(path, []byte(content), 0o600))
+			args = slices.Insert(args, 2+i, "--env-file="+path)
+		}
+		return args
 	}
 	const restricted = "ETCD_CLIENT_CERT_AUTH=true\r\n"
 	expect(t, 1, check("[security]\r\n"+restricted), "no client URL uses TLS")
+	expect(t, 1, check(restricted, "A=1"), "no client URL uses TLS")
+	expect(t, 0, check(restricted, "ETCD_CLIENT_CERT_AUTH=false"), "passes")
 	expect(t, 0, check("export "+restricted), "line 1: systemd ignores")
 	expect(t, 0, check("\ufeff"+restricted), "byte order mark")
 	expect(t, 1, check("export ETCD_AUTO_TLS=true\n"+restricted), "line 1: systemd ignores")

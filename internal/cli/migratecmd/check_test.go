@@ -129,7 +129,8 @@ func TestManifest(t *testing.T) {
 
 func TestEnvironmentFile(t *testing.T) {
 	const content = "[member]\nETCD_ENABLE_V2=true\nexport ETCD_FORCE_NEW_CLUSTER=true\n"
-	c := migrateCheckCommand{envFile: write(t, filepath.Join(t.TempDir(), "etcd.env"), content)}
+	file := write(t, filepath.Join(t.TempDir(), "etcd.env"), content)
+	c := migrateCheckCommand{envFiles: []string{file}}
 	source, err := c.givenSource(new(cobra.Command), nil)
 	if err != nil {
 		t.Fatal(err)

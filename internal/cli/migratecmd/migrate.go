@@ -3,6 +3,7 @@ package migratecmd
 import (
 	"io"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -89,8 +90,9 @@ but some items could not be checked.`,
 	f.IntVar(&c.pid, "pid", 0, "read the flags and environment of this running etcd process")
 	f.StringVar(&c.manifest, "manifest", "", "read the flags from this static pod manifest")
 	f.StringVar(&c.configFile, "config-file", "", "read the flags from etcd's configuration file")
-	f.StringVar(&c.envFile, "env-file", "",
-		"read ETCD_ variables from this systemd EnvironmentFile instead of the environment")
+	f.StringArrayVar(&c.envFiles, "env-file", nil,
+		"read ETCD_ variables from this systemd EnvironmentFile instead of the environment "+
+			"(repeatable)")
 	f.StringVar(&c.memory, "memory-limit", "",
 		"memory that the member may use, such as 8GiB (default: from the process or the manifest)")
 	return cmd
@@ -98,8 +100,9 @@ but some items could not be checked.`,
 
 type migrateCheckCommand struct {
 	migrateCommand
-	pid                                   int
-	manifest, configFile, envFile, memory string
+	pid                          int
+	manifest, configFile, memory string
+	envFiles                     []string
 }
 
 func (c *migrateCheckCommand) run(cmd *cobra.Command, args []string) error {
@@ -139,7 +142,7 @@ func (c *migrateCheckCommand) givenSource(
 	cmd *cobra.Command, args []string,
 ) (source *Source, err error) {
 	process := cmd.Flags().Changed("pid")
-	direct := cmd.ArgsLenAtDash() == 0 || c.configFile != "" || c.envFile != ""
+	direct := cmd.ArgsLenAtDash() == 0 || c.configFile != "" || len(c.envFiles) > 0
 	switch {
 	case process && c.manifest != "" || direct && (process || c.manifest != ""):
 		return nil, usage.Errorf("--pid and --manifest cannot be combined with another source of " +
@@ -154,9 +157,9 @@ func (c *migrateCheckCommand) givenSource(
 	source = &Source{
 		Origin: "the command line and environment", Arguments: args, Environment: os.Environ(),
 	}
-	if c.envFile != "" {
-		source.Origin = c.envFile
-		file, err := ReadEnvironmentFile(c.envFile)
+	if len(c.envFiles) > 0 {
+		source.Origin = strings.Join(c.envFiles, " and ")
+		file, err := ReadEnvironmentFiles(c.envFiles)
 		if err != nil {
 			return nil, err
 		}

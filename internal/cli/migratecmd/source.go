@@ -46,20 +46,26 @@ func (s *Source) path(name string) string {
 
 func readSource(name string) ([]byte, error) { return bounded.ReadFile(name, maxSourceBytes) }
 
-// ReadEnvironmentFile reads a systemd EnvironmentFile. Each note starts with the file's name.
-func ReadEnvironmentFile(name string) (envfile.Environment, error) {
-	data, err := readSource(name)
-	if err != nil {
-		return envfile.Environment{}, err
+// ReadEnvironmentFiles merges systemd EnvironmentFiles, of which a later one wins. Each note starts
+// with its file's name.
+func ReadEnvironmentFiles(names []string) (all envfile.Environment, err error) {
+	for _, name := range names {
+		data, err := readSource(name)
+		if err != nil {
+			return all, err
+		}
+		file, err := envfile.ParseSystemd(string(data))
+		if err != nil {
+			return all, fmt.Errorf("%s: %w", name, err)
+		}
+		for _, pair := range file.Pairs {
+			all.Set(pair)
+		}
+		for _, note := range file.Notes {
+			all.Notes = append(all.Notes, name+": "+note)
+		}
 	}
-	environment, err := envfile.ParseSystemd(string(data))
-	if err != nil {
-		return envfile.Environment{}, fmt.Errorf("%s: %w", name, err)
-	}
-	for i, note := range environment.Notes {
-		environment.Notes[i] = name + ": " + note
-	}
-	return environment, nil
+	return all, nil
 }
 
 // FindProcess returns the ID of the only process named etcd. root is the root of the file system.

@@ -20,7 +20,7 @@ import (
 
 func newCheckConfigCommand() *cobra.Command {
 	var output terminal.OutputFlag
-	var envFile string
+	var envFiles []string
 	cmd := &cobra.Command{
 		Use:   "config [FILE] [-- FLAGS]",
 		Short: "Check that a member would start with a configuration",
@@ -37,7 +37,7 @@ Run the command on the member's machine, as the user of the service. The member 
   kvorum check config --env-file /etc/default/etcd -- etcd --data-dir /var/lib/etcd`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			files, flags := splitAtDash(cmd, args)
-			if len(files) == 0 && (len(flags) > 0 || envFile != "") {
+			if len(files) == 0 && (len(flags) > 0 || len(envFiles) > 0) {
 				return nil
 			}
 			return cmdutil.ExactArgs("FILE")(cmd, files)
@@ -47,12 +47,9 @@ Run the command on the member's machine, as the user of the service. The member 
 			if err != nil {
 				return err
 			}
-			var file envfile.Environment
-			if cmd.Flags().Changed("env-file") {
-				file, err = loadEnvironmentFile(envFile)
-				if err != nil {
-					return err
-				}
+			file, err := loadEnvironmentFiles(envFiles)
+			if err != nil {
+				return err
 			}
 			in.Environment = file.Pairs
 			notes, err := checkConfig(cmd.Context(), in)
@@ -81,8 +78,8 @@ Run the command on the member's machine, as the user of the service. The member 
 		},
 	}
 	output.Add(cmd)
-	cmd.Flags().StringVar(&envFile, "env-file", "",
-		"file with the member's environment variables, as a systemd EnvironmentFile")
+	cmd.Flags().StringArrayVar(&envFiles, "env-file", nil,
+		"file with the member's environment variables, as a systemd EnvironmentFile (repeatable)")
 	return cmd
 }
 
@@ -114,10 +111,10 @@ func memberInput(cmd *cobra.Command, args []string) (in config.Input, err error)
 	return in, nil
 }
 
-// loadEnvironmentFile reads the member's variables. It also sets those of the AWS SDK, which reads
+// loadEnvironmentFiles reads the member's variables. It also sets those of the AWS SDK, which reads
 // only the environment of the process, so that the archive is checked as the member would reach it.
-func loadEnvironmentFile(name string) (envfile.Environment, error) {
-	file, err := migratecmd.ReadEnvironmentFile(name)
+func loadEnvironmentFiles(names []string) (envfile.Environment, error) {
+	file, err := migratecmd.ReadEnvironmentFiles(names)
 	for _, pair := range file.Pairs {
 		if variable, value, _ := strings.Cut(pair, "="); strings.HasPrefix(variable, "AWS_") {
 			err = errors.Join(err, os.Setenv(variable, value))

@@ -18,7 +18,11 @@ const (
 	byteOrderMark = "\ufeff"
 )
 
-var systemdName = textutil.Regexp(`^[A-Za-z_]\w*$`)
+var (
+	systemdName = textutil.Regexp(`^[A-Za-z_]\w*$`)
+	// laterAssignment matches a value that includes a line such as ETCD_NAME=a.
+	laterAssignment = textutil.Regexp(`[\r\n]\s*[A-Z]+_\w*\s*=`)
+)
 
 // Environment is what systemd passes to a service from an EnvironmentFile.
 type Environment struct {
@@ -29,9 +33,16 @@ type Environment struct {
 	Notes []string
 }
 
+// Set adds NAME=value, and removes an earlier value of that name.
+func (e *Environment) Set(pair string) {
+	name, _, _ := strings.Cut(pair, "=")
+	isEarlier := func(other string) bool { return strings.HasPrefix(other, name+"=") }
+	e.Pairs = append(slices.DeleteFunc(e.Pairs, isEarlier), pair)
+}
+
 // ParseSystemd reads an EnvironmentFile as systemd 254 and later do (systemd.exec(5), and
-// src/basic/env-file.c). Like systemd, it skips the lines that it cannot use, and fails only for
-// text in another encoding than UTF-8.
+// src/basic/env-file.c). Like systemd, it skips the lines that it cannot use, and fails for text in
+// another encoding than UTF-8. Unlike systemd, it also fails if a quote encloses later assignments.
 func ParseSystemd(text string) (Environment, error) {
 	if strings.Contains(text, "\x00") {
 		return Environment{}, errors.New("systemd rejects a file with NUL bytes, as in UTF-16: " +
@@ -78,9 +89,12 @@ func (s *systemdScanner) readLine() error {
 	switch {
 	case !utf8.ValidString(name) || !utf8.ValidString(value):
 		return fmt.Errorf("line %d: systemd rejects an assignment that is not valid UTF-8", line)
+	case laterAssignment().MatchString(value):
+		// An error about this value would print the later lines, which may have passwords.
+		return fmt.Errorf("line %d: the closing quote is missing, so systemd reads the following "+
+			"lines as part of this value", line)
 	case systemdName().MatchString(name):
-		isEarlier := func(pair string) bool { return strings.HasPrefix(pair, name+"=") }
-		s.Pairs = append(slices.DeleteFunc(s.Pairs, isEarlier), name+"="+value)
+		s.Set(name + "=" + value)
 	case strings.HasPrefix(name, byteOrderMark):
 		s.note(line, "systemd ignores this line, because it starts with a byte order mark")
 	case len(words) == 2 && words[0] == "export":

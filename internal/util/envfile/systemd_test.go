@@ -24,6 +24,9 @@ var systemdCases = []struct {
 	{"A='a\\\n\\'\nB=\"a\r\nb\"", []string{"A=a\\\n\\", "B=a\r\nb"}, ""},
 	{`A="C:\new\$\\\"\101"`, []string{`A=C:\new$\"\101`}, ""},
 	{"A=1\nB=\"x\nC=3", []string{"A=1", "B=x\nC=3"}, "line 2: the quote is not closed"},
+	{"A=\"x\nETCD_PASSWORD=secret", nil, "line 1: the closing quote is missing"},
+	{"A=\"x\r\nETCD_B=\"y\"", nil, "line 1: the closing quote is missing"},
+	{"A=\"a=1,\\\nNODE_2=2\"", []string{"A=a=1,NODE_2=2"}, ""},
 
 	{`A=a\ b\\c\ `, []string{`A=a b\c `}, ""},
 	{"A=a,\\\n  b\nB=\"a\\\nb\"\nC=c \\", []string{"A=a,  b", "B=ab", "C=c "}, ""},
