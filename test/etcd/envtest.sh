@@ -14,8 +14,13 @@ shift 2
 
 cd "$work"
 "$go" mod download "$module"
-cd "$("$go" list -m -f '{{.Dir}}' "$module")"
+# The module cache drops the executable bit, which the tests' scripts need.
+cp -R "$("$go" list -m -f '{{.Dir}}' "$module")" source
+chmod -R u+wx source
+cd source
 mapfile -t packages < <(grep -rlE --include='*_test.go' '(envtest\.|&)(Environment|Etcd)\{' ./pkg |
   xargs dirname | sort -u)
-# One package at a time, so that the durations of two programs can be compared.
-"$go" test -vet=off -count=1 -p 1 -timeout 20m "$@" "${packages[@]}"
+# One package runs at a time, so that the durations of two programs can be compared. The skipped
+# tests download an old control plane with its own etcd.
+"$go" test -vet=off -count=1 -p 1 -timeout 20m -skip '/aggregatedDiscovery=false' "$@" \
+  "${packages[@]}"
