@@ -65,6 +65,8 @@ var withoutRow = map[string]bool{
 	"store.ErrCatalogChanged": true, "store.ErrCatalogFull": true,
 	// Accompanies the error of a context, whose code a client expects.
 	"store.ErrReadsOpen": true,
+	// Accompanies store.ErrDamaged, which has a row.
+	"store.ErrIndexDiscarded": true,
 	// Returned only for requests to a peer.
 	"peerrpc.ErrNoReport": true, "monitor.ErrConfigMissing": true,
 	"auth.ErrMalformed": true, "auth.ErrOptions": true, "replica.ErrBroken": true,

@@ -21,7 +21,7 @@ var withheld = strings.Fields(`
 	Autopilot AutopilotIfNew LeaderPriority Witness Version Machine Safeguards
 	PeerListeners PeerDialer Fairness
 	DecideCorrupt CreateDatabase HasQuorum Gone CheckRemoval CheckReplacement Next MemoryBudget
-	Observer Unrepairable RevocationLists`)
+	Observer Unrepairable RevocationLists UnsafeNoSync`)
 
 // fill makes v nonzero, unless it is an interface.
 func fill(v reflect.Value) {
