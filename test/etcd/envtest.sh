@@ -20,7 +20,11 @@ chmod -R u+wx source
 cd source
 mapfile -t packages < <(grep -rlE --include='*_test.go' '(envtest\.|&)(Environment|Etcd)\{' ./pkg |
   xargs dirname | sort -u)
-# One package runs at a time, so that the durations of two programs can be compared. The skipped
-# tests download an old control plane with its own etcd.
-"$go" test -vet=off -count=1 -p 1 -timeout 20m -skip '/aggregatedDiscovery=false' "$@" \
-  "${packages[@]}"
+# These tests download an old control plane with its own etcd.
+downloading=/aggregatedDiscovery=false
+# This test also fails at random on etcd: after a conflict, the API server's finalizer drops a CRD
+# from its queue.
+flaky='should uninstall the CRDs'
+# One package runs at a time, so that the durations of two programs can be compared.
+"$go" test -vet=off -count=1 -p 1 -timeout 20m -skip "$downloading" "$@" "${packages[@]}" \
+  -ginkgo.skip="$flaky"
