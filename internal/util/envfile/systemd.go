@@ -18,11 +18,7 @@ const (
 	byteOrderMark = "\ufeff"
 )
 
-var (
-	systemdName = textutil.Regexp(`^[A-Za-z_]\w*$`)
-	// laterAssignment matches a value that includes a line such as ETCD_NAME=a.
-	laterAssignment = textutil.Regexp(`[\r\n]\s*[A-Z]+_\w*\s*=`)
-)
+var systemdName = textutil.Regexp(`^[A-Za-z_]\w*$`)
 
 // Environment is what systemd passes to a service from an EnvironmentFile.
 type Environment struct {
@@ -42,7 +38,7 @@ func (e *Environment) Set(pair string) {
 
 // ParseSystemd reads an EnvironmentFile as systemd 254 and later do (systemd.exec(5), and
 // src/basic/env-file.c). Like systemd, it skips the lines that it cannot use, and fails for text in
-// another encoding than UTF-8. Unlike systemd, it also fails if a quote encloses later assignments.
+// another encoding than UTF-8. Unlike systemd, it also fails if an open quote takes later lines.
 func ParseSystemd(text string) (Environment, error) {
 	if strings.Contains(text, "\x00") {
 		return Environment{}, errors.New("systemd rejects a file with NUL bytes, as in UTF-16: " +
@@ -83,16 +79,15 @@ func (s *systemdScanner) readLine() error {
 	}
 	s.take(1)
 	name = strings.TrimRight(name, blanks)
-	value := s.readValue()
+	value, err := s.readValue()
+	if err != nil {
+		return err
+	}
 
 	words := strings.Fields(name)
 	switch {
 	case !utf8.ValidString(name) || !utf8.ValidString(value):
 		return fmt.Errorf("line %d: systemd rejects an assignment that is not valid UTF-8", line)
-	case laterAssignment().MatchString(value):
-		// An error about this value would print the later lines, which may have passwords.
-		return fmt.Errorf("line %d: the closing quote is missing, so systemd reads the following "+
-			"lines as part of this value", line)
 	case systemdName().MatchString(name):
 		s.Set(name + "=" + value)
 	case strings.HasPrefix(name, byteOrderMark):
@@ -106,16 +101,27 @@ func (s *systemdScanner) readLine() error {
 }
 
 // readValue consumes the text after "=": any number of quoted parts, and then an unquoted one.
-func (s *systemdScanner) readValue() string {
+func (s *systemdScanner) readValue() (string, error) {
 	var value strings.Builder
 	for s.skip(blanks); s.startsWithAny(`"'`); s.skip(blanks) {
 		line := s.line
+		start := value.Len()
 		if s.take(1) == "'" {
 			value.WriteString(s.takeUntil("'"))
 		} else {
 			s.readDoubleQuoted(&value)
 		}
-		if s.take(1) == "" {
+		isClosed := s.take(1) != ""
+		// A value of several lines ends with its quote. If text follows, that quote opens the value
+		// of a later assignment.
+		isComplete := isClosed && (s.rest == "" || s.startsWithAny(blanks+lineEnds))
+		quoted := strings.TrimRight(value.String()[start:], blanks+lineEnds)
+		if !isComplete && strings.ContainsAny(quoted, lineEnds) {
+			// An error about this value would print the later lines, which may have passwords.
+			return "", fmt.Errorf("line %d: the closing quote is missing, so systemd reads the "+
+				"following lines as part of this value", line)
+		}
+		if !isClosed {
 			s.note(line, "the quote is not closed, so the value takes the rest of the file")
 		}
 	}
@@ -124,7 +130,7 @@ func (s *systemdScanner) readValue() string {
 	for {
 		part := s.takeUntil(`\` + lineEnds)
 		if !s.startsWithAny(`\`) {
-			return value.String() + strings.TrimRight(part, blanks)
+			return value.String() + strings.TrimRight(part, blanks), nil
 		}
 		value.WriteString(part)
 		s.take(1)

@@ -23,8 +23,10 @@ var systemdCases = []struct {
 	{`A=x"y z"`, []string{`A=x"y z"`}, ""},
 	{"A='a\\\n\\'\nB=\"a\r\nb\"", []string{"A=a\\\n\\", "B=a\r\nb"}, ""},
 	{`A="C:\new\$\\\"\101"`, []string{`A=C:\new$\"\101`}, ""},
-	{"A=1\nB=\"x\nC=3", []string{"A=1", "B=x\nC=3"}, "line 2: the quote is not closed"},
-	{"A=\"x\nETCD_PASSWORD=secret", nil, "line 1: the closing quote is missing"},
+	{"A=1\nB=\"x\n", []string{"A=1", "B=x\n"}, "line 2: the quote is not closed"},
+	{"A=1\nB=\"x\nPASSWORD=secret", nil, "line 2: the closing quote is missing"},
+	{"A='x\nexport B=secret\nC=''", nil, "line 1: the closing quote is missing"},
+	{"A=\"x\nETCD_B=1\" \nC=3", []string{"A=x\nETCD_B=1", "C=3"}, ""},
 	{"A=\"x\r\nETCD_B=\"y\"", nil, "line 1: the closing quote is missing"},
 	{"A=\"a=1,\\\nNODE_2=2\"", []string{"A=a=1,NODE_2=2"}, ""},
 
