@@ -19,6 +19,16 @@ func (c *Client) History(
 		})
 }
 
+// CheckUndo predicts whether the deletion of a range could be undone. etcd does not implement it.
+func (c *Client) CheckUndo(
+	ctx context.Context, req *keyspb.UndoCheckRequest,
+) (*keyspb.UndoCheckResponse, error) {
+	return invoke(ctx, c, read,
+		func(ctx context.Context, conn *grpc.ClientConn) (*keyspb.UndoCheckResponse, error) {
+			return keyspb.NewUndoClient(conn).Check(ctx, req)
+		})
+}
+
 // Sizes returns the size, history and growth of a prefix, and of the largest prefixes and keys
 // under it. etcd does not implement it.
 func (c *Client) Sizes(

@@ -1610,6 +1610,113 @@ func (x *QuotaListResponse) GetQuotas() []*Quota {
 	return nil
 }
 
+type UndoCheckRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in etcd's DeleteRangeRequest.
+	Key           []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	RangeEnd      []byte `protobuf:"bytes,2,opt,name=range_end,json=rangeEnd,proto3" json:"range_end,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UndoCheckRequest) Reset() {
+	*x = UndoCheckRequest{}
+	mi := &file_kvorum_keys_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UndoCheckRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UndoCheckRequest) ProtoMessage() {}
+
+func (x *UndoCheckRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvorum_keys_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UndoCheckRequest.ProtoReflect.Descriptor instead.
+func (*UndoCheckRequest) Descriptor() ([]byte, []int) {
+	return file_kvorum_keys_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *UndoCheckRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *UndoCheckRequest) GetRangeEnd() []byte {
+	if x != nil {
+		return x.RangeEnd
+	}
+	return nil
+}
+
+type UndoCheckResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Set if a working archive keeps the deleted values, even after a compaction.
+	Archived bool `protobuf:"varint,1,opt,name=archived,proto3" json:"archived,omitempty"`
+	// Set if there is no such archive, and space is so short that autopilot is about to compact them.
+	CompactedSoon bool `protobuf:"varint,2,opt,name=compacted_soon,json=compactedSoon,proto3" json:"compacted_soon,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UndoCheckResponse) Reset() {
+	*x = UndoCheckResponse{}
+	mi := &file_kvorum_keys_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UndoCheckResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UndoCheckResponse) ProtoMessage() {}
+
+func (x *UndoCheckResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvorum_keys_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UndoCheckResponse.ProtoReflect.Descriptor instead.
+func (*UndoCheckResponse) Descriptor() ([]byte, []int) {
+	return file_kvorum_keys_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *UndoCheckResponse) GetArchived() bool {
+	if x != nil {
+		return x.Archived
+	}
+	return false
+}
+
+func (x *UndoCheckResponse) GetCompactedSoon() bool {
+	if x != nil {
+		return x.CompactedSoon
+	}
+	return false
+}
+
 var File_kvorum_keys_proto protoreflect.FileDescriptor
 
 const file_kvorum_keys_proto_rawDesc = "" +
@@ -1735,12 +1842,20 @@ const file_kvorum_keys_proto_rawDesc = "" +
 	"\fserializable\x18\x01 \x01(\bR\fserializable\"s\n" +
 	"\x11QuotaListResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.etcdserverpb.ResponseHeaderR\x06header\x12(\n" +
-	"\x06quotas\x18\x02 \x03(\v2\x10.kvorum.v1.QuotaR\x06quotas2I\n" +
+	"\x06quotas\x18\x02 \x03(\v2\x10.kvorum.v1.QuotaR\x06quotas\"A\n" +
+	"\x10UndoCheckRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1b\n" +
+	"\trange_end\x18\x02 \x01(\fR\brangeEnd\"V\n" +
+	"\x11UndoCheckResponse\x12\x1a\n" +
+	"\barchived\x18\x01 \x01(\bR\barchived\x12%\n" +
+	"\x0ecompacted_soon\x18\x02 \x01(\bR\rcompactedSoon2I\n" +
 	"\aHistory\x12>\n" +
 	"\x03Key\x12\x19.kvorum.v1.HistoryRequest\x1a\x1a.kvorum.v1.HistoryResponse\"\x002\x94\x01\n" +
 	"\x04Past\x12F\n" +
 	"\x05Range\x12\x1b.kvorum.v1.PastRangeRequest\x1a\x1c.kvorum.v1.PastRangeResponse\"\x000\x01\x12D\n" +
-	"\aChanges\x12\x19.kvorum.v1.ChangesRequest\x1a\x1a.kvorum.v1.ChangesResponse\"\x000\x012D\n" +
+	"\aChanges\x12\x19.kvorum.v1.ChangesRequest\x1a\x1a.kvorum.v1.ChangesResponse\"\x000\x012L\n" +
+	"\x04Undo\x12D\n" +
+	"\x05Check\x12\x1b.kvorum.v1.UndoCheckRequest\x1a\x1c.kvorum.v1.UndoCheckResponse\"\x002D\n" +
 	"\x05Sizes\x12;\n" +
 	"\x04List\x12\x17.kvorum.v1.SizesRequest\x1a\x18.kvorum.v1.SizesResponse\"\x002\xda\x01\n" +
 	"\x06Quotas\x12@\n" +
@@ -1761,7 +1876,7 @@ func file_kvorum_keys_proto_rawDescGZIP() []byte {
 }
 
 var file_kvorum_keys_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kvorum_keys_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_kvorum_keys_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_kvorum_keys_proto_goTypes = []any{
 	(SizeRow_Kind)(0),                   // 0: kvorum.v1.SizeRow.Kind
 	(*Attribution)(nil),                 // 1: kvorum.v1.Attribution
@@ -1785,19 +1900,21 @@ var file_kvorum_keys_proto_goTypes = []any{
 	(*QuotaDeleteResponse)(nil),         // 19: kvorum.v1.QuotaDeleteResponse
 	(*QuotaListRequest)(nil),            // 20: kvorum.v1.QuotaListRequest
 	(*QuotaListResponse)(nil),           // 21: kvorum.v1.QuotaListResponse
-	(*etcdserverpb.ResponseHeader)(nil), // 22: etcdserverpb.ResponseHeader
-	(*mvccpb.KeyValue)(nil),             // 23: mvccpb.KeyValue
-	(*etcdserverpb.RangeRequest)(nil),   // 24: etcdserverpb.RangeRequest
-	(*etcdserverpb.RangeResponse)(nil),  // 25: etcdserverpb.RangeResponse
+	(*UndoCheckRequest)(nil),            // 22: kvorum.v1.UndoCheckRequest
+	(*UndoCheckResponse)(nil),           // 23: kvorum.v1.UndoCheckResponse
+	(*etcdserverpb.ResponseHeader)(nil), // 24: etcdserverpb.ResponseHeader
+	(*mvccpb.KeyValue)(nil),             // 25: mvccpb.KeyValue
+	(*etcdserverpb.RangeRequest)(nil),   // 26: etcdserverpb.RangeRequest
+	(*etcdserverpb.RangeResponse)(nil),  // 27: etcdserverpb.RangeResponse
 }
 var file_kvorum_keys_proto_depIdxs = []int32{
-	22, // 0: kvorum.v1.HistoryResponse.header:type_name -> etcdserverpb.ResponseHeader
+	24, // 0: kvorum.v1.HistoryResponse.header:type_name -> etcdserverpb.ResponseHeader
 	4,  // 1: kvorum.v1.HistoryResponse.changes:type_name -> kvorum.v1.Change
 	1,  // 2: kvorum.v1.Change.attribution:type_name -> kvorum.v1.Attribution
-	23, // 3: kvorum.v1.Change.previous:type_name -> mvccpb.KeyValue
-	24, // 4: kvorum.v1.PastRangeRequest.range:type_name -> etcdserverpb.RangeRequest
+	25, // 3: kvorum.v1.Change.previous:type_name -> mvccpb.KeyValue
+	26, // 4: kvorum.v1.PastRangeRequest.range:type_name -> etcdserverpb.RangeRequest
 	5,  // 5: kvorum.v1.PastRangeRequest.at:type_name -> kvorum.v1.Moment
-	25, // 6: kvorum.v1.PastRangeResponse.range:type_name -> etcdserverpb.RangeResponse
+	27, // 6: kvorum.v1.PastRangeResponse.range:type_name -> etcdserverpb.RangeResponse
 	6,  // 7: kvorum.v1.PastRangeResponse.progress:type_name -> kvorum.v1.ArchiveProgress
 	5,  // 8: kvorum.v1.ChangesRequest.since:type_name -> kvorum.v1.Moment
 	5,  // 9: kvorum.v1.ChangesRequest.until:type_name -> kvorum.v1.Moment
@@ -1805,31 +1922,33 @@ var file_kvorum_keys_proto_depIdxs = []int32{
 	6,  // 11: kvorum.v1.ChangesResponse.progress:type_name -> kvorum.v1.ArchiveProgress
 	11, // 12: kvorum.v1.ChangesResponse.gap:type_name -> kvorum.v1.Gap
 	5,  // 13: kvorum.v1.SizesRequest.since:type_name -> kvorum.v1.Moment
-	22, // 14: kvorum.v1.SizesResponse.header:type_name -> etcdserverpb.ResponseHeader
+	24, // 14: kvorum.v1.SizesResponse.header:type_name -> etcdserverpb.ResponseHeader
 	14, // 15: kvorum.v1.SizesResponse.rows:type_name -> kvorum.v1.SizeRow
 	5,  // 16: kvorum.v1.SizesResponse.since:type_name -> kvorum.v1.Moment
 	0,  // 17: kvorum.v1.SizeRow.kind:type_name -> kvorum.v1.SizeRow.Kind
-	22, // 18: kvorum.v1.QuotaSetResponse.header:type_name -> etcdserverpb.ResponseHeader
+	24, // 18: kvorum.v1.QuotaSetResponse.header:type_name -> etcdserverpb.ResponseHeader
 	15, // 19: kvorum.v1.QuotaSetResponse.quota:type_name -> kvorum.v1.Quota
-	22, // 20: kvorum.v1.QuotaDeleteResponse.header:type_name -> etcdserverpb.ResponseHeader
-	22, // 21: kvorum.v1.QuotaListResponse.header:type_name -> etcdserverpb.ResponseHeader
+	24, // 20: kvorum.v1.QuotaDeleteResponse.header:type_name -> etcdserverpb.ResponseHeader
+	24, // 21: kvorum.v1.QuotaListResponse.header:type_name -> etcdserverpb.ResponseHeader
 	15, // 22: kvorum.v1.QuotaListResponse.quotas:type_name -> kvorum.v1.Quota
 	2,  // 23: kvorum.v1.History.Key:input_type -> kvorum.v1.HistoryRequest
 	7,  // 24: kvorum.v1.Past.Range:input_type -> kvorum.v1.PastRangeRequest
 	9,  // 25: kvorum.v1.Past.Changes:input_type -> kvorum.v1.ChangesRequest
-	12, // 26: kvorum.v1.Sizes.List:input_type -> kvorum.v1.SizesRequest
-	16, // 27: kvorum.v1.Quotas.Set:input_type -> kvorum.v1.QuotaSetRequest
-	18, // 28: kvorum.v1.Quotas.Delete:input_type -> kvorum.v1.QuotaDeleteRequest
-	20, // 29: kvorum.v1.Quotas.List:input_type -> kvorum.v1.QuotaListRequest
-	3,  // 30: kvorum.v1.History.Key:output_type -> kvorum.v1.HistoryResponse
-	8,  // 31: kvorum.v1.Past.Range:output_type -> kvorum.v1.PastRangeResponse
-	10, // 32: kvorum.v1.Past.Changes:output_type -> kvorum.v1.ChangesResponse
-	13, // 33: kvorum.v1.Sizes.List:output_type -> kvorum.v1.SizesResponse
-	17, // 34: kvorum.v1.Quotas.Set:output_type -> kvorum.v1.QuotaSetResponse
-	19, // 35: kvorum.v1.Quotas.Delete:output_type -> kvorum.v1.QuotaDeleteResponse
-	21, // 36: kvorum.v1.Quotas.List:output_type -> kvorum.v1.QuotaListResponse
-	30, // [30:37] is the sub-list for method output_type
-	23, // [23:30] is the sub-list for method input_type
+	22, // 26: kvorum.v1.Undo.Check:input_type -> kvorum.v1.UndoCheckRequest
+	12, // 27: kvorum.v1.Sizes.List:input_type -> kvorum.v1.SizesRequest
+	16, // 28: kvorum.v1.Quotas.Set:input_type -> kvorum.v1.QuotaSetRequest
+	18, // 29: kvorum.v1.Quotas.Delete:input_type -> kvorum.v1.QuotaDeleteRequest
+	20, // 30: kvorum.v1.Quotas.List:input_type -> kvorum.v1.QuotaListRequest
+	3,  // 31: kvorum.v1.History.Key:output_type -> kvorum.v1.HistoryResponse
+	8,  // 32: kvorum.v1.Past.Range:output_type -> kvorum.v1.PastRangeResponse
+	10, // 33: kvorum.v1.Past.Changes:output_type -> kvorum.v1.ChangesResponse
+	23, // 34: kvorum.v1.Undo.Check:output_type -> kvorum.v1.UndoCheckResponse
+	13, // 35: kvorum.v1.Sizes.List:output_type -> kvorum.v1.SizesResponse
+	17, // 36: kvorum.v1.Quotas.Set:output_type -> kvorum.v1.QuotaSetResponse
+	19, // 37: kvorum.v1.Quotas.Delete:output_type -> kvorum.v1.QuotaDeleteResponse
+	21, // 38: kvorum.v1.Quotas.List:output_type -> kvorum.v1.QuotaListResponse
+	31, // [31:39] is the sub-list for method output_type
+	23, // [23:31] is the sub-list for method input_type
 	23, // [23:23] is the sub-list for extension type_name
 	23, // [23:23] is the sub-list for extension extendee
 	0,  // [0:23] is the sub-list for field type_name
@@ -1846,9 +1965,9 @@ func file_kvorum_keys_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvorum_keys_proto_rawDesc), len(file_kvorum_keys_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   21,
+			NumMessages:   23,
 			NumExtensions: 0,
-			NumServices:   4,
+			NumServices:   5,
 		},
 		GoTypes:           file_kvorum_keys_proto_goTypes,
 		DependencyIndexes: file_kvorum_keys_proto_depIdxs,

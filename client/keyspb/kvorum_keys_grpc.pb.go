@@ -285,6 +285,116 @@ var Past_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
+	Undo_Check_FullMethodName = "/kvorum.v1.Undo/Check"
+)
+
+// UndoClient is the client API for Undo service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Undo predicts whether a change could be undone.
+type UndoClient interface {
+	// Check makes the prediction for the deletion of a range, from the member's local state. It
+	// requires write permission on the range.
+	Check(ctx context.Context, in *UndoCheckRequest, opts ...grpc.CallOption) (*UndoCheckResponse, error)
+}
+
+type undoClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewUndoClient(cc grpc.ClientConnInterface) UndoClient {
+	return &undoClient{cc}
+}
+
+func (c *undoClient) Check(ctx context.Context, in *UndoCheckRequest, opts ...grpc.CallOption) (*UndoCheckResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UndoCheckResponse)
+	err := c.cc.Invoke(ctx, Undo_Check_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// UndoServer is the server API for Undo service.
+// All implementations must embed UnimplementedUndoServer
+// for forward compatibility.
+//
+// Undo predicts whether a change could be undone.
+type UndoServer interface {
+	// Check makes the prediction for the deletion of a range, from the member's local state. It
+	// requires write permission on the range.
+	Check(context.Context, *UndoCheckRequest) (*UndoCheckResponse, error)
+	mustEmbedUnimplementedUndoServer()
+}
+
+// UnimplementedUndoServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedUndoServer struct{}
+
+func (UnimplementedUndoServer) Check(context.Context, *UndoCheckRequest) (*UndoCheckResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Check not implemented")
+}
+func (UnimplementedUndoServer) mustEmbedUnimplementedUndoServer() {}
+func (UnimplementedUndoServer) testEmbeddedByValue()              {}
+
+// UnsafeUndoServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to UndoServer will
+// result in compilation errors.
+type UnsafeUndoServer interface {
+	mustEmbedUnimplementedUndoServer()
+}
+
+func RegisterUndoServer(s grpc.ServiceRegistrar, srv UndoServer) {
+	// If the following call panics, it indicates UnimplementedUndoServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Undo_ServiceDesc, srv)
+}
+
+func _Undo_Check_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UndoCheckRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(UndoServer).Check(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Undo_Check_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(UndoServer).Check(ctx, req.(*UndoCheckRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Undo_ServiceDesc is the grpc.ServiceDesc for Undo service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Undo_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "kvorum.v1.Undo",
+	HandlerType: (*UndoServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Check",
+			Handler:    _Undo_Check_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "kvorum_keys.proto",
+}
+
+const (
 	Sizes_List_FullMethodName = "/kvorum.v1.Sizes/List"
 )
 

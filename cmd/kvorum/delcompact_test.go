@@ -31,7 +31,7 @@ func TestDeleteAndCompact(t *testing.T) {
 	for _, step := range [][2]string{
 		{"put b kept", "OK"},
 		{"del a/ --prefix --compact --prev-kv", "cannot be combined"},
-		{"del typo/ --prefix --compact", "0\n"},
+		{"del typo/ --prefix --compact", "0\nThis cannot be undone"},
 		{"get a/ --prefix --count-only --rev 2", "100\n"},
 		{"del a/ --prefix --compact", "1500\n"}, // 1,000, 499 and 1 keys
 		{"get b --rev 19", "has been compacted"},
@@ -41,5 +41,27 @@ func TestDeleteAndCompact(t *testing.T) {
 		if !strings.Contains(r.out+r.errOut, step[1]) {
 			t.Errorf("%s: want %q, got %v", step[0], step[1], r)
 		}
+	}
+}
+
+func TestDeletionThatAutopilotWouldDiscardIsAnnounced(t *testing.T) {
+	s := startServed(t, "http", "--autopilot", "--quota-backend-bytes=1000000")
+	run := func(input string, args ...string) (warned bool) {
+		t.Helper()
+		r := runLine(t, input, append(args, "--endpoints="+s.client)...)
+		if r.status != 0 {
+			t.Fatalf("%s: %v", args[0], r)
+		}
+		return strings.Contains(r.errOut, "cannot be undone")
+	}
+	for _, key := range []string{"a", "b", "c"} {
+		run("", "put", key, "v")
+	}
+	if run("", "del", "a") {
+		t.Error("a warning although the database is nearly empty")
+	}
+	run("", "put", "large", strings.Repeat("x", 900_000))
+	if !run("", "del", "b") || !run("then\ndel c\n", "txn") {
+		t.Error("no warning although the current keys nearly fill the quota")
 	}
 }

@@ -128,7 +128,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the database of {{ $labels.job }} uses more than 80% of its quota"
-          description: "Writes are rejected when the database reaches its quota. Compact the history, delete keys, or raise --quota-backend-bytes."
+          description: "Writes are rejected when the database reaches its quota. Raise --quota-backend-bytes, or delete keys and compact the history. A compaction discards the old values that an undo needs, so first run 'kvorum snapshot save' unless there is an archive."
       - alert: KvorumKubernetesResourceFillsUp
         expr: >-
           max by (job, logical_cluster)
@@ -153,7 +153,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "member {{ $labels.instance }} uses more than 80% of the memory at which it rejects writes"
-          description: "See kvorum_memory_component_bytes for the cause. Delete keys and compact the history, or raise --memory-budget or the container's memory limit."
+          description: "See kvorum_memory_component_bytes for the cause. Raise --memory-budget or the container's memory limit, or delete keys and compact the history. A compaction discards the old values that an undo needs, so first run 'kvorum snapshot save' unless there is an archive."
       - alert: KvorumMemoryBudgetExceeded
         expr: >-
           max without (code, severity, scope, member, local, logical_cluster)
@@ -161,7 +161,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "member {{ $labels.instance }} is rejecting writes because its memory budget is exceeded"
-          description: "Reads, deletes and compactions still work. Delete keys and compact the history, or raise --memory-budget or the container's memory limit."
+          description: "Reads, deletes and compactions still work. Raise --memory-budget or the container's memory limit, or delete keys and compact the history. A compaction discards the old values that an undo needs, so first run 'kvorum snapshot save' unless there is an archive."
       - alert: KvorumAlarm
         expr: >-
           max by (job) (kvorum:finding{code=~"quota_exceeded|data_inconsistent|unknown_alarm",logical_cluster=""})
@@ -274,4 +274,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "logical cluster {{ $labels.logical_cluster }} uses more than 80% of its quota"
-          description: "Compact its history or delete keys."
+          description: "Raise its quota with 'kvorum cluster update', or delete keys and compact its history. A compaction discards the old values that an undo needs, so first run 'kvorum snapshot save' unless there is an archive."

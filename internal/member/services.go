@@ -82,9 +82,21 @@ func (s *Server) assembleRequests(counted *traffic.History) {
 		MinLeaseTTL: c.MinLeaseTTL(), Traffic: counted, SendRate: &s.pacer.Controller,
 	})
 	s.Space.Propose, s.Leases.Requests = s.Requests.Propose, s.Requests
-	s.Keys = &keys.Service{Local: s.Local, Auth: s.Auth, Requests: s.Requests, Store: s.store}
+	s.Keys = &keys.Service{
+		Local: s.Local, Auth: s.Auth, Requests: s.Requests, Store: s.store, Retention: s.retention,
+	}
 	s.Accounts = access.NewAccounts(s.Auth.Authorizer, s.Requests.Command,
 		func() *pb.ResponseHeader { return s.Local.FillHeader(nil) }, s.Local.Bounded)
+}
+
+// retention implements keys.Service.Retention.
+func (s *Server) retention() keys.Retention {
+	r := keys.Retention{SpareBytes: s.Space.SpareBytes(s.Disk.IsQuorumShort())}
+	if backup := s.Monitor.Backup; backup != nil {
+		status := backup.Status()
+		r.IsArchived = status != nil && status.Problem == "" && status.Base.Index != 0
+	}
+	return r
 }
 
 // loadJWT returns nil unless --auth-token selects JWTs.

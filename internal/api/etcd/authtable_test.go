@@ -222,6 +222,14 @@ func authRows() []authRow {
 			"kvorum.v1.Past/Changes", "write only", &keyspb.ChangesRequest{Key: []byte("w")},
 			onlyRoot, nil,
 		},
+		{
+			"kvorum.v1.Undo/Check", "write only",
+			&keyspb.UndoCheckRequest{Key: []byte("w")}, onlyUser, nil,
+		},
+		{
+			"kvorum.v1.Undo/Check", "open end",
+			&keyspb.UndoCheckRequest{Key: a, RangeEnd: []byte{0}}, onlyRoot, nil,
+		},
 		{"kvorum.v1.Sizes/List", "plain", &keyspb.SizesRequest{Prefix: a}, onlyUser, nil},
 		{"kvorum.v1.Sizes/List", "all keys", &keyspb.SizesRequest{}, onlyRoot, nil},
 		{

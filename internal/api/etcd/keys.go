@@ -42,6 +42,19 @@ func (s *pastServer) Changes(req *keyspb.ChangesRequest, stream keyspb.Past_Chan
 	return Status(s.member.Changes(stream.Context(), req, stream.Send))
 }
 
+// undoServer implements the kvorum.v1.Undo service.
+type undoServer struct {
+	keyspb.UnimplementedUndoServer
+	member KeyService
+}
+
+// Check predicts whether a deletion could be undone.
+func (s *undoServer) Check(
+	ctx context.Context, req *keyspb.UndoCheckRequest,
+) (*keyspb.UndoCheckResponse, error) {
+	return respond(s.member.CheckUndo(ctx, req))
+}
+
 // sizesServer implements the kvorum.v1.Sizes service.
 type sizesServer struct {
 	keyspb.UnimplementedSizesServer

@@ -64,6 +64,7 @@ type KeyService interface {
 		context.Context, *keyspb.PastRangeRequest, func(*keyspb.PastRangeResponse) error,
 	) error
 	Changes(context.Context, *keyspb.ChangesRequest, func(*keyspb.ChangesResponse) error) error
+	CheckUndo(context.Context, *keyspb.UndoCheckRequest) (*keyspb.UndoCheckResponse, error)
 	Sizes(context.Context, *keyspb.SizesRequest) (*keyspb.SizesResponse, error)
 	QuotaSet(context.Context, *keyspb.QuotaSetRequest) (*keyspb.QuotaSetResponse, error)
 	QuotaDelete(context.Context, *keyspb.QuotaDeleteRequest) (*keyspb.QuotaDeleteResponse, error)

@@ -38,6 +38,7 @@ func Register(r grpc.ServiceRegistrar, m *Member) *Services {
 	memberspb.RegisterWitnessesServer(r, &witnessesServer{member: m.Cluster})
 	keyspb.RegisterHistoryServer(r, &historyServer{member: m.Keys})
 	keyspb.RegisterPastServer(r, &pastServer{member: m.Keys})
+	keyspb.RegisterUndoServer(r, &undoServer{member: m.Keys})
 	keyspb.RegisterSizesServer(r, &sizesServer{member: m.Keys})
 	keyspb.RegisterQuotasServer(r, &quotasServer{member: m.Keys})
 	pb.RegisterMaintenanceServer(statusRegistrar{r}, &maintenanceServer{

@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/access"
 	"github.com/kvorum/kvorum/internal/member/admission"
 	"github.com/kvorum/kvorum/internal/member/audit"
+	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/member/request"
 	"github.com/kvorum/kvorum/internal/member/space"
@@ -254,9 +255,8 @@ var table = []struct {
 		store.ErrNoSpace,
 		apiError{
 			http.StatusInsufficientStorage, "no_space",
-			"database space quota exceeded; nothing was written: delete keys or raise " +
-				"--quota-backend-bytes, then run \"kvorum compact REVISION\" (\"kvorum status -o " +
-				"json\" shows the current revision) and \"kvorum alarm disarm\"; " +
+			"database space quota exceeded; nothing was written: raise --quota-backend-bytes, " +
+				health.OrCompact + ", then run \"kvorum alarm disarm\"; " +
 				"\"kvorum cluster update\" raises the quota of a logical cluster",
 		},
 	},

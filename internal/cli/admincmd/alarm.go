@@ -38,9 +38,10 @@ is active. Alarms are cleared automatically only if the members run with --autop
 			"  kvorum alarm list\n  kvorum alarm list -o json")),
 		withClusterAlarms(disarm, disarm.Command("disarm", "Clear all alarms",
 			`Clear all alarms and print them. An alarm is raised again if its cause remains. Before you clear
-NOSPACE, delete keys or raise --quota-backend-bytes, and then compact the history. For a logical
-cluster, raise the quota with "kvorum cluster update", which also clears NOSPACE.`,
-			"  kvorum compact 1000\n  kvorum alarm disarm\n  kvorum alarm disarm --cluster a")),
+NOSPACE, raise --quota-backend-bytes, or delete keys and compact the history, which ends undo (see
+"kvorum compact --help"). For a logical cluster, raise the quota with "kvorum cluster update", which
+also clears NOSPACE.`,
+			"  kvorum alarm disarm\n  kvorum alarm disarm --cluster a")),
 	)
 	return cmd
 }

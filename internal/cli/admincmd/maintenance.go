@@ -52,6 +52,9 @@ func NewCompactCommand() *cobra.Command {
 		`Discard the history before REVISION. Older revisions can no longer be read; the current value of
 every key is kept.
 
+Unless the cluster has an archive, "kvorum undo" can then no longer restore the keys that were
+deleted or overwritten up to REVISION. To keep a copy of them, first run "kvorum snapshot save".
+
 To find the current revision, run "kvorum status -o json".`,
 		"  kvorum compact 1000\n  kvorum compact 1000 --cluster a", "REVISION"))
 }

@@ -39,7 +39,10 @@ confirmation on a terminal, or --yes. With --prefix, it prints the command that 
 
 To free memory or space, pass --compact. It deletes the keys in batches instead of atomically, so it
 also works when the memory budget is exceeded. It compacts the history of ALL keys, as "kvorum
-compact" does, and requires the same permission.`,
+compact" does, and requires the same permission.
+
+If the deletion could not be undone, because of --compact or because autopilot needs the space, the
+command first prints a warning. On a terminal, it then requires a confirmation, or --yes.`,
 		Example: `  kvorum del greeting
   kvorum del --prefix users/ --prev-kv
   kvorum del --prefix events/ --compact`,
@@ -54,7 +57,7 @@ compact" does, and requires the same permission.`,
 	cmd.Flags().BoolVar(&c.compact, "compact", false,
 		"delete in batches, and discard the old revisions of all keys")
 	cmd.Flags().BoolVar(&c.yes, "yes", false,
-		"delete all keys without a confirmation prompt; required without a terminal")
+		"skip the confirmation prompts; required to delete all keys without a terminal")
 	return cmd
 }
 
@@ -83,6 +86,9 @@ func (c *delCommand) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	defer kv.conn.Close()
+	if err := c.warn(cmd, kv, start, end); err != nil {
+		return fmt.Errorf("del %s: %w", terminal.Quote([]byte(key)), err)
+	}
 	resp, err := c.deleteRange(cmd.Context(), kv, start, end)
 	if err != nil {
 		return fmt.Errorf("del %s: %w", terminal.Quote([]byte(key)), err)
@@ -99,6 +105,19 @@ func (c *delCommand) run(cmd *cobra.Command, args []string) error {
 	}
 	kvtext.PrintDel(cmd.OutOrStdout(), resp)
 	return nil
+}
+
+// warn reports a deletion that could not be undone.
+func (c *delCommand) warn(cmd *cobra.Command, kv subtreeClient, start, end []byte) error {
+	deletion := &pb.DeleteRangeRequest{Key: start, RangeEnd: end}
+	if !c.compact {
+		return warnIfCompactedSoon(cmd, kv.conn, kv.timeout, c.yes, deletion)
+	}
+	undo, err := checkUndo(cmd.Context(), kv.conn, kv.timeout, deletion)
+	if err != nil || undo.Archived {
+		return err
+	}
+	return warnOfNoUndo(cmd, c.yes, compactWarning)
 }
 
 func (c *delCommand) deleteRange(

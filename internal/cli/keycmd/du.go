@@ -260,7 +260,8 @@ func compactionNote(resp *keyspb.SizesResponse, connectFlags []string) string {
 	}
 	return fmt.Sprintf("A compaction would free %s. It discards the history of ALL keys:\n"+
 		"undo and history then cannot reach earlier revisions, unless the cluster has an "+
-		"archive.\n  kvorum compact %s", freed, strings.Join(words, " "))
+		"archive.\nTo keep a copy of the history, first run \"kvorum snapshot save\".\n"+
+		"  kvorum compact %s", freed, strings.Join(words, " "))
 }
 
 // sinceTime returns the time of the revision from which the growth is measured, or "".

@@ -1,6 +1,7 @@
 package keycmd
 
 import (
+	"context"
 	"bytes"
 	"fmt"
 	"strings"
@@ -67,7 +68,7 @@ operation. The exit status is 0 for both branches.`,
 		`file to read the transaction from ("-": standard input)`)
 	cmd.Flags().BoolVar(&c.asJSON, "json", false, "parse the input as an etcd TxnRequest in JSON")
 	cmd.Flags().BoolVar(&c.yes, "yes", false,
-		"delete all keys without a confirmation prompt; required without a terminal")
+		"skip the confirmation prompts; required to delete all keys without a terminal")
 	return cmd
 }
 
@@ -85,11 +86,17 @@ func (c *txnCommand) run(cmd *cobra.Command, _ []string) error {
 			return err
 		}
 	}
-	conn, ctx, done, err := c.connect.Open(cmd.Context())
+	conn, err := c.connect.Client()
 	if err != nil {
 		return err
 	}
-	defer done()
+	defer conn.Close()
+	err = warnIfCompactedSoon(cmd, conn, c.connect.Timeout, c.yes, kvtext.Deletes(req)...)
+	if err != nil {
+		return fmt.Errorf("txn: %w", err)
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), c.connect.Timeout)
+	defer cancel()
 	resp, err := conn.Txn(ctx, req)
 	if err != nil {
 		return fmt.Errorf("txn: %w", err)

@@ -56,12 +56,20 @@ const DeleteAllWarning = "The transaction deletes all keys."
 
 // DeletesAllKeys reports whether a branch of a transaction or of a nested one deletes every key.
 func DeletesAllKeys(req *pb.TxnRequest) bool {
-	deletesAll := func(op *pb.RequestOp) bool {
-		del := op.GetRequestDeleteRange()
-		return IsAllKeys(del.GetKey(), del.GetRangeEnd()) || DeletesAllKeys(op.GetRequestTxn())
+	return slices.ContainsFunc(Deletes(req), func(del *pb.DeleteRangeRequest) bool {
+		return IsAllKeys(del.Key, del.RangeEnd)
+	})
+}
+
+// Deletes returns the deletes in all branches of a transaction, which may be nil.
+func Deletes(req *pb.TxnRequest) (all []*pb.DeleteRangeRequest) {
+	for _, op := range slices.Concat(req.GetSuccess(), req.GetFailure()) {
+		if del := op.GetRequestDeleteRange(); del != nil {
+			all = append(all, del)
+		}
+		all = append(all, Deletes(op.GetRequestTxn())...)
 	}
-	return slices.ContainsFunc(req.GetSuccess(), deletesAll) ||
-		slices.ContainsFunc(req.GetFailure(), deletesAll)
+	return all
 }
 
 // txnParser assigns each line to one of the three sections. If the first line is "if", "then" or

@@ -57,7 +57,7 @@ affects other clients of the cluster.`,
 	cmd.Flags().StringVar(&c.keys.Prefix, "prefix", "/kvorum-check-perf/",
 		"key prefix for the test writes")
 	cmd.Flags().BoolVar(&c.keys.Compact, "auto-compact", false,
-		"compact the history after the check")
+		"discard the history of ALL keys after the check, which ends undo without an archive")
 	cmd.Flags().BoolVar(&c.keys.Defrag, "auto-defrag", false,
 		"defragment the endpoints after the check, as etcdctl does")
 	return cmd

@@ -1,6 +1,8 @@
 package autopilot
 
 import (
+	"time"
+
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/health"
@@ -34,6 +36,8 @@ func attach(a *member.Assembly, scope func() Scope) error {
 		Assembly: a, Store: a.Store, Quota: a.Space.Quota, ShortOfDisk: a.Disk.IsQuorumShort,
 		Responses: a.Reports.Responses, Propose: a.Requests.Propose, Ping: a.Cluster.Ping,
 		QuorumProgress: a.Cluster.QuorumProgress, UsesWitness: a.Cluster.UsesWitness,
+		DiskDelaysWrites: a.Disk.DelaysWrites,
+		Retention:        func() time.Duration { return a.Space.Limits().CompactionPeriod },
 	}
 	if a.Config.Autopilot || scope != nil {
 		a.Space.Policy = p

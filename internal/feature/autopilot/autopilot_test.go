@@ -260,20 +260,28 @@ func TestContainerVolumes(t *testing.T) {
 	}
 }
 
-// TestOverwritesStayBelowTheQuota checks, for every size of the current keys up to 97% of the
-// quota, that a compaction is due before the quota is reached, and keeps the safe minimum.
-func TestOverwritesStayBelowTheQuota(t *testing.T) {
+// TestOverwritesNeverExhaustTheQuota checks, for every size of the current keys up to 97% of the
+// quota, that a compaction makes room at the quota, and keeps the safe minimum.
+func TestOverwritesNeverExhaustTheQuota(t *testing.T) {
 	const quota = 1000
 	for live := int64(0); live <= 970; live++ {
-		u := Usage{QuotaBytes: quota, SizeBytes: live}
-		keep, due := u.Compaction()
-		for ; !due && u.SizeBytes < quota; keep, due = u.Compaction() {
-			u.SizeBytes++
-			u.HistoryBytes++
+		u := Usage{QuotaBytes: quota, SizeBytes: quota - 1, HistoryBytes: quota - 1 - live}
+		if _, _, ok := u.shortfall(); ok || u.HasSpace() != (live <= 900) {
+			t.Fatalf("%+v: a shortfall: %t, space: %t", u, ok, u.HasSpace())
 		}
-		if u.SizeBytes >= quota || u.SizeBytes < 800 || keep < max((quota-live)/4, 10) ||
-			u.HasSpace() != (live <= 900) {
-			t.Fatalf("%+v keeps %d", u, keep)
+		u.SizeBytes++
+		u.HistoryBytes++
+		needed, wanted, ok := u.shortfall()
+		if kept := u.HistoryBytes - wanted; !ok || needed != 1 || kept < u.HistoryBytes/2 {
+			t.Fatalf("%+v needs %d and keeps %d", u, needed, kept)
 		}
+	}
+}
+
+func TestQuotaDoesNotFallBelowTheHistory(t *testing.T) {
+	deleted := Usage{QuotaBytes: 320 << 20, SizeBytes: 160 << 20, HistoryBytes: 160 << 20}
+	got := Quota{Bytes: 50 << 20}.allowing(deleted, 40<<20)
+	if got.Bytes <= deleted.SizeBytes {
+		t.Errorf("got %d MiB", got.Bytes>>20)
 	}
 }

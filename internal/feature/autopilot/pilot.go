@@ -42,6 +42,10 @@ type Member struct {
 	Quota func() int64
 	// ShortOfDisk reports whether a lack of disk space limits the writes of the whole cluster.
 	ShortOfDisk func() bool
+	// DiskDelaysWrites reports whether writes wait for that space, or are rejected.
+	DiskDelaysWrites func() bool
+	// Retention returns the period of auto-compaction, or 0.
+	Retention func() time.Duration
 	// QuorumProgress confirms that there is a quorum, and returns the leader's view of the members.
 	QuorumProgress func(ctx context.Context) ([]core.Progress, error)
 	// UsesWitness reports whether the member leads with the vote of the witness.

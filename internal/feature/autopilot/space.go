@@ -23,14 +23,19 @@ const (
 	reserveBytes = 64 << 20
 	// quotaStepPercent is the smallest change of the automatic quota.
 	quotaStepPercent = 10
-	// compactPercent of the quota is the size from which history is compacted.
+	// compactPercent of the quota is the size from which old history is compacted.
 	compactPercent = 80
+	// headroomShare is the part of the space beside the current keys that a compaction frees for
+	// the writes after the one that waits for it.
+	headroomShare = 8
 	// worthwhileShare is the part of the database from which a lack of disk space is a reason to
 	// compact the history.
 	worthwhileShare = 8
 	// disarmPercent of the quota is the size to which the current keys must shrink before NOSPACE
 	// is cleared. The alarm is raised at 100%.
 	disarmPercent = 90
+	// clearedPercent of the quota is the size to which the history is compacted for that.
+	clearedPercent = 95
 )
 
 // Report is what a member reports about itself to autopilot on the other members.
@@ -84,11 +89,12 @@ func QuotaFor(name string, r Report) (q Quota) {
 //
 // Without spare space, the quota still leaves room to update the current keys. It might not rise
 // again when the space returns, and package space rejects the writes that do not fit meanwhile.
+// It also stays above the history, which the next write would otherwise discard.
 //
 // The result only limits a reduction of u.QuotaBytes. Otherwise, it would grow with the database.
 func (q Quota) allowing(u Usage, freeBytes int64) Quota {
 	growth := min(u.SizeBytes, (freeBytes-reserveBytes)/2)
-	floor := u.liveBytes() + u.liveBytes()/2
+	floor := max(u.liveBytes()+u.liveBytes()/2, u.SizeBytes+u.SizeBytes/headroomShare)
 	if growth > 0 {
 		floor = max(floor, u.SizeBytes+growth)
 	}
@@ -135,16 +141,28 @@ func (q Quota) Below(quotaBytes int64) bool {
 // Usage is the logical size of a database. HistoryBytes is the part that a compaction can discard.
 type Usage struct{ QuotaBytes, SizeBytes, HistoryBytes int64 }
 
-// Compaction reports whether history should be compacted, and how much of the newest history must
-// remain: a quarter of the space that the current keys leave free, and at least 1% of the quota.
-// A compaction is due only if it at least halves the history.
-//
-// The minimum is a size and not an age, because a fast enough client exceeds any quota within any
-// fixed time.
+// Compaction reports whether history should be compacted although writes still fit, and how much of
+// the newest history must remain: a quarter of the space that the current keys leave free, and at
+// least 1% of the quota. A compaction is due only if it could at least halve the history.
 func (u Usage) Compaction() (keepBytes int64, due bool) {
 	keepBytes = max((u.QuotaBytes-u.liveBytes())/4, u.QuotaBytes/100)
 	return keepBytes, u.QuotaBytes > 0 && u.SizeBytes >= u.QuotaBytes/100*compactPercent &&
 		u.HistoryBytes >= 2*keepBytes
+}
+
+// shortfall reports whether the database exceeds its quota and a compaction can remedy that. It
+// returns how much history must be discarded, and how much should be.
+//
+// No age protects the history here, because a fast enough client exceeds any quota within any fixed
+// time. With less than 2% of the quota as history, nearly every write would need a compaction.
+func (u Usage) shortfall() (neededBytes, wantedBytes int64, ok bool) {
+	onePercent := u.QuotaBytes / 100
+	neededBytes = u.SizeBytes - u.QuotaBytes + 1
+	if u.QuotaBytes <= 0 || neededBytes <= 0 || u.HistoryBytes < max(neededBytes, 2*onePercent) {
+		return 0, 0, false
+	}
+	headroomBytes := max((u.QuotaBytes-u.liveBytes())/headroomShare, onePercent)
+	return neededBytes, min(neededBytes+headroomBytes, u.HistoryBytes-onePercent), true
 }
 
 // onShortDisk returns the usage as if the database had reached its quota, because the disk allows
@@ -161,9 +179,10 @@ func (u Usage) onShortDisk() Usage {
 // HasSpace reports whether the current keys are far enough below the quota for NOSPACE to be
 // cleared, or not to be raised.
 func (u Usage) HasSpace() bool {
-	return u.QuotaBytes < 0 ||
-		u.SizeBytes < u.QuotaBytes && u.liveBytes() <= u.QuotaBytes/100*disarmPercent
+	return u.QuotaBytes < 0 || u.SizeBytes < u.QuotaBytes && u.keysFit()
 }
+
+func (u Usage) keysFit() bool { return u.liveBytes() <= u.QuotaBytes/100*disarmPercent }
 
 func (u Usage) liveBytes() int64 { return u.SizeBytes - u.HistoryBytes }
 

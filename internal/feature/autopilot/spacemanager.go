@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -35,19 +34,20 @@ type spaceManager struct {
 	hadSpace bool
 	// tooSmall lists the members that could not hold the quota at the last review.
 	tooSmall []group.MemberID
-	settled  space.SettledRevision
+	// watched is a revision that watchers have had time to read, and old one that is no longer
+	// kept for an undo.
+	watched, old space.SettledRevision
 }
 
 func (m *spaceManager) step(ctx context.Context) {
 	if !m.isReady() {
 		return
 	}
-	if m.member.Local.Leadership().Role != replica.Leader {
+	isLeader := m.member.Local.Leadership().Role == replica.Leader
+	if !isLeader {
 		m.hadSpace = false
 		m.setOutgrown(nil)
-		return
-	}
-	if m.scope != nil && len(m.store().Alarms(pb.AlarmType_NONE)) == 0 {
+	} else if m.scope != nil && len(m.store().Alarms(pb.AlarmType_NONE)) == 0 {
 		m.hadSpace = false // a review would have no effect
 	} else if time.Since(m.reviewed) >= quotaInterval {
 		m.reviewed = time.Now()
@@ -55,16 +55,37 @@ func (m *spaceManager) step(ctx context.Context) {
 		m.adjustQuota(ctx, reports)
 		m.disarm(ctx, reports)
 	}
-	m.compact(ctx)
+	m.compact(ctx, isLeader)
 }
 
-// compact compacts the history if that is due. No write waits for it, so it can spare the revisions
-// that watchers still need.
-func (m *spaceManager) compact(ctx context.Context) {
+// compact compacts the history as the database nears its quota or the disk fills. While writes
+// still fit, it spares the revisions that an undo may need.
+func (m *spaceManager) compact(ctx context.Context, isLeader bool) {
 	m.compacting.Lock()
 	defer m.compacting.Unlock()
-	settled, _ := m.settled.Advance(m.store().Revision())
-	_, _ = m.compactNearQuota(ctx, 0, settled) // act has logged the error; the next step retries
+	// Followers also track the ages, so that a new leader does not have to start over.
+	current := m.store().Revision()
+	watched, _ := m.watched.Advance(current, space.WatchGrace)
+	maxRevision, _ := m.old.Advance(current, max(m.member.Retention(), space.UndoWindow))
+	switch {
+	case m.member.DiskDelaysWrites():
+		// The leader cannot detect the writes that wait on a follower, so any member compacts.
+		maxRevision = watched
+	case !isLeader:
+		return
+	}
+	usage := m.usage(0)
+	if m.member.ShortOfDisk() {
+		usage = usage.onShortDisk()
+	}
+	keepBytes, due := usage.Compaction()
+	if !due || maxRevision <= m.store().CompactRevision() {
+		return
+	}
+	// After an error, which act or the store has logged, the next step retries.
+	if revision, err := m.store().RevisionKeeping(keepBytes); err == nil {
+		_ = m.compactBefore(ctx, min(revision, maxRevision), usage)
+	}
 }
 
 // usage returns the size of the database after a write that costs costBytes. History that autopilot
@@ -89,57 +110,57 @@ func (p *Pilot) AutomaticQuota() int64 {
 // WouldDisarm reports whether a NOSPACE alarm would be cleared again at once.
 func (p *Pilot) WouldDisarm() bool { return p.disarms() && p.usage(0).HasSpace() }
 
-// compactNearQuota compacts the history if that is due, and reports whether the database shrank.
-// It does not compact beyond maxRevision. The caller holds p.compacting.
-func (p *Pilot) compactNearQuota(ctx context.Context, costBytes, maxRevision int64) (bool, error) {
-	usage := p.usage(costBytes)
-	if p.member.ShortOfDisk() {
-		usage = usage.onShortDisk()
-	}
-	keepBytes, due := usage.Compaction()
-	if !due {
-		return false, nil
-	}
-	return p.compactKeeping(ctx, keepBytes, maxRevision, usage.String())
-}
-
-func (p *Pilot) compactKeeping(
-	ctx context.Context, keepBytes, maxRevision int64, reason string,
-) (bool, error) {
-	revision, err := p.store().RevisionKeeping(keepBytes)
-	revision = min(revision, maxRevision)
-	if err != nil || revision <= max(p.store().CompactRevision(), 0) {
-		return false, err
-	}
-	req := &pb.InternalRaftRequest{Compaction: &pb.CompactionRequest{Revision: revision}}
-	err = p.act(ctx, req, command.Autopilot{Action: command.NewAction(command.ActionCompact,
-		time.Now(), fmt.Sprintf("compacted the history before revision %d", revision), reason)})
-	if errors.Is(err, store.ErrCompacted) {
-		err = nil // another member was faster
-	}
-	return err == nil, err
-}
-
-// MakeRoom handles a write that exceeds the quota. It returns nil if the write should be proposed
-// again. A client can fill the quota between two periodic checks, so the write itself waits for a
-// compaction.
+// MakeRoom handles a write that exceeds the quota. It compacts the oldest history until the write
+// fits, and then returns nil.
 func (p *Pilot) MakeRoom(ctx context.Context, req proto.Message) error {
 	if !p.Active() {
 		return store.ErrNoSpace
 	}
 	p.compacting.Lock()
 	defer p.compacting.Unlock()
-	for p.member.Space.OverQuota(req) {
-		shrank, err := p.compactNearQuota(ctx, command.Cost(req), math.MaxInt64)
-		switch {
-		case err != nil: // the outcome of the compaction may be unknown, but not that of the write
+	for {
+		compacted := p.store().CompactRevision()
+		usage := p.usage(command.Cost(req))
+		if usage.QuotaBytes < 0 || usage.SizeBytes < usage.QuotaBytes {
+			return nil
+		}
+		if err := p.compactToFit(ctx, usage); err != nil {
+			// The outcome of the compaction may be unknown, but not that of the write.
 			return fmt.Errorf("%w: failed to compact the history: %s", replica.ErrNotSent,
 				err.Error())
-		case !shrank && p.member.Space.OverQuota(req):
+		}
+		if p.store().CompactRevision() == compacted { // not even by another member
 			return store.ErrNoSpace
 		}
 	}
-	return nil
+}
+
+// compactToFit compacts the oldest history if that brings usage below its quota.
+func (p *Pilot) compactToFit(ctx context.Context, usage Usage) error {
+	neededBytes, wantedBytes, ok := usage.shortfall()
+	if !ok {
+		return nil
+	}
+	revision, err := space.RevisionFreeing(p.store(), neededBytes, wantedBytes)
+	if err != nil {
+		return err
+	}
+	return p.compactBefore(ctx, revision, usage)
+}
+
+// compactBefore does nothing if the revision is 0, or has been compacted.
+func (p *Pilot) compactBefore(ctx context.Context, revision int64, reason Usage) error {
+	if revision <= max(p.store().CompactRevision(), 0) {
+		return nil
+	}
+	req := &pb.InternalRaftRequest{Compaction: &pb.CompactionRequest{Revision: revision}}
+	action := command.NewAction(command.ActionCompact, time.Now(),
+		fmt.Sprintf("compacted the history before revision %d", revision), reason.String())
+	err := p.act(ctx, req, command.Autopilot{Action: action})
+	if errors.Is(err, store.ErrCompacted) {
+		return nil // another member was faster
+	}
+	return err
 }
 
 // PruneUrgently reports whether compacted revisions should be removed from the index at the expense
@@ -214,9 +235,11 @@ func (m *spaceManager) disarm(ctx context.Context, reports map[group.MemberID]Re
 		}
 	}
 	full := len(m.store().Alarms(pb.AlarmType_NOSPACE)) > 0
-	if keepBytes, due := usage.Compaction(); full && due { // another member has a lower quota
-		// After an error, the next review retries.
-		_, _ = m.compactKeeping(ctx, keepBytes, math.MaxInt64, usage.String())
+	if full && usage.keysFit() { // otherwise the alarm would stay, and the history be lost too
+		// A member without autopilot raises the alarm just below the quota, and would do so again.
+		target := usage
+		target.QuotaBytes = usage.QuotaBytes / 100 * clearedPercent
+		_ = m.compactToFit(ctx, target) // the next review retries
 	}
 	settled := m.hadSpace && usage.HasSpace()
 	m.hadSpace = full && usage.HasSpace()

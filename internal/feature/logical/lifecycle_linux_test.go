@@ -120,7 +120,7 @@ func TestUpdateAppliesWithoutARestart(t *testing.T) {
 	f.with(clientPort, update(new(int64(64<<20)), nil))
 	first := f.put(a, "big", strings.Repeat("x", 1<<20))
 	f.put(a, "k", "v")
-	f.rejects(clientPort, codes.FailedPrecondition, "compact first", update(new(int64(1<<20)), nil))
+	f.rejects(clientPort, codes.FailedPrecondition, "higher quota", update(new(int64(1<<20)), nil))
 	f.rejects(clientPort, codes.InvalidArgument, "too small", update(new(int64(5)), nil))
 
 	f.with(clientPort, update(nil, new(int64(1))))

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/member/space"
 	"github.com/kvorum/kvorum/internal/raft/quorum"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -163,7 +164,7 @@ func (s *service) checkQuota(ctx context.Context, e, next *Entry) error {
 	}
 	if size := sizeOf(e, machines); size >= quota {
 		return rejected("logical cluster %s holds %s, which a quota of %s does not allow: "+
-			"delete keys and compact first", e.Name, terminal.Size(size),
+			"choose a higher quota, "+health.OrCompact, e.Name, terminal.Size(size),
 			terminal.Size(quota))
 	}
 	return nil

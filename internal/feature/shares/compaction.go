@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member/space"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
@@ -39,12 +40,13 @@ func (g *Guard) mayCompact() bool {
 	switch {
 	case !g.MayCompact():
 		return false
+	case g.Autopilot():
+		// The operator has chosen writes over history, for any retention and all keys. Autopilot
+		// itself would wait for the quota, which is above the limits of the shares.
+		return true
 	case !isMostlyKubernetes:
 		// A compaction affects all keys, and other applications may depend on their history.
 		return false
-	case g.Autopilot():
-		// The operator has chosen space over history, for any retention.
-		return true
 	case g.HasRetention():
 		// The operator has asked for this history, unless an API server discards it anyway.
 		return g.apiServer.Load().overridesRetention
@@ -52,9 +54,9 @@ func (g *Guard) mayCompact() bool {
 	return true
 }
 
-// compact takes one step toward keeping only keepBytes of history, after which the caller must
-// decide again. compacted is the compaction revision on which the caller has based its decision.
-func (g *Guard) compact(ctx context.Context, compacted, keepBytes int64) error {
+// compact takes one step toward freeing neededBytes, and up to wantedBytes, after which the caller
+// must decide again. compacted is the compaction revision on which it has based its decision.
+func (g *Guard) compact(ctx context.Context, compacted, neededBytes, wantedBytes int64) error {
 	select {
 	case g.compacting <- struct{}{}:
 		defer func() { <-g.compacting }()
@@ -64,11 +66,11 @@ func (g *Guard) compact(ctx context.Context, compacted, keepBytes int64) error {
 	if g.Store.CompactRevision() != compacted {
 		return ctx.Err() // a second compaction would discard more than needed
 	}
-	revision, err := g.Store.RevisionKeeping(keepBytes)
+	revision, err := space.RevisionFreeing(g.Store, neededBytes, wantedBytes)
 	if err != nil {
 		return err
 	}
-	settled, nextAt := g.settled.Advance(g.Store.Revision())
+	settled, nextAt := g.settled.Advance(g.Store.Revision(), space.WatchGrace)
 	revision = min(revision, settled)
 	if revision <= max(compacted, 0) {
 		if !wait.For(ctx, time.Until(nextAt)) {

@@ -199,9 +199,10 @@ func (g *Guard) Reserve(ctx context.Context, req proto.Message, costBytes int64)
 			g.reserved.Add(costBytes) // only the quota itself limits this write
 			return nil
 		}
-		excess := size - percent(quota, c.limit-headroomPercent)
-		keep := max(history-excess, min(history, percent(quota, minHistoryPercent))/2)
-		if err := g.compact(ctx, compacted, keep); err != nil {
+		needed := max(size-percent(quota, c.limit), 1)
+		keep := min(history, percent(quota, minHistoryPercent)) / 2
+		wanted := min(needed+percent(quota, headroomPercent), history-keep)
+		if err := g.compact(ctx, compacted, needed, wanted); err != nil {
 			// The cause is not wrapped: the outcome of a compaction may be unknown, but not that of
 			// the write.
 			return fmt.Errorf("%w: failed to compact the history: %s", replica.ErrNotSent,

@@ -145,7 +145,8 @@ func (s *survey) describeCause(p pool) string {
 	grown := s.suspect(p, func(e *surveyEntry, p pool) bool { return s.floods(e.account, p) })
 	switch {
 	case isHistory:
-		return "history fills the database, so compact it instead"
+		return "history fills the database, so raise the quota or compact it instead (" +
+			health.CompactionRisk + ")"
 	case grown != nil:
 		return s.describe(grown, p)
 	case s.floods(s.others(), p):

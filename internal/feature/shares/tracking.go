@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/kubeobject"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/member/space"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
 )
 
@@ -105,7 +106,7 @@ func (g *Guard) refresh(ctx context.Context) {
 		g.setCapacity()
 		return
 	}
-	g.settled.Advance(g.Store.Revision())
+	g.settled.Advance(g.Store.Revision(), space.WatchGrace)
 	// A store that cannot be read has its own finding.
 	if g.HasRetention() {
 		_ = g.followAPIServerCompaction(ctx)

@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/kubeobject"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/member/traffic"
 )
 
@@ -115,7 +116,8 @@ func (c *Cluster) prefixesOverShare() []string {
 	}
 	if len(h.exceeded) > 0 && h.warning.isDue() {
 		c.member.Logger.Warn("database is nearly full; rejecting writes under the prefixes with "+
-			"the most history", "prefixes", h.exceeded, "advice", "compact the history")
+			"the most history", "prefixes", h.exceeded,
+			"advice", "raise the quota, or compact the history ("+health.CompactionRisk+")")
 	}
 	return h.exceeded
 }

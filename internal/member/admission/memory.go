@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/member/traffic"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/wait"
@@ -17,12 +18,13 @@ import (
 // Errors for writes that the memory budget cannot take. Such a write was not applied.
 var (
 	// ErrOutOfMemory is returned for a write that adds data while the budget is nearly used up.
-	ErrOutOfMemory = errors.New("memory budget exceeded; nothing was written: delete keys and " +
-		"compact the history, or raise --memory-budget")
+	ErrOutOfMemory = errors.New("memory budget exceeded; nothing was written: raise " +
+		"--memory-budget, " + health.OrCompact)
 	// ErrDeleteTooLarge is returned for a delete that would exceed the budget. A deleted key needs
 	// more memory than before until the history is compacted.
 	ErrDeleteTooLarge = errors.New("too many keys to delete at once within the memory budget; " +
-		"nothing was deleted: delete smaller ranges, and compact the history after each")
+		"nothing was deleted: raise --memory-budget, or delete smaller ranges and compact the " +
+		"history after each (" + health.CompactionRisk + ")")
 	// ErrLeaseTooLarge is returned for a put that would attach another key to a lease whose keys
 	// cannot be deleted within the budget. The expiry of that lease could not be rejected.
 	ErrLeaseTooLarge = errors.New("too many keys on one lease for the memory budget; nothing was " +

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
@@ -137,7 +138,7 @@ func (c *Controller) logPressure(before, now Pressure, usedBytes int64) {
 	}
 	log := c.cfg.Logger.With("memory-used", budget.FormatSize(usedBytes),
 		"memory-budget", budget.FormatSize(c.Limits().TotalBytes))
-	const advice = "delete keys and compact the history, or raise --memory-budget"
+	const advice = "raise --memory-budget, " + health.OrCompact
 	switch now {
 	case Rejecting:
 		log.Warn("memory budget exceeded; rejecting writes that add data", "advice", advice)

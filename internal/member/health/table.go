@@ -132,7 +132,7 @@ const (
 	// One member's view does not show whether the other is running.
 	witnessRemedy = "if a member is down, start or replace it; otherwise, check its disk and " +
 		"the network"
-	spaceRemedy    = "free up or add disk space, or delete keys and compact the history"
+	spaceRemedy    = "free up or add disk space, " + OrCompact
 	orReplace      = "; if its data is lost, replace it"
 	repairCommand  = "kvorum member repair {member}"
 	rescueCommand  = "kvorum snapshot save --all {rescue}"
@@ -290,8 +290,8 @@ var table = []row{
 	{
 		code: NoSpace, severity: Critical, scope: ScopeStore, effects: rejects | tenantsOwn,
 		message: "{member} has exceeded its storage quota, so writes are rejected (alarm NOSPACE)",
-		remedy: "delete keys or raise the quota, then compact the history and disarm the alarm " +
-			"(\"kvorum du\" shows the largest prefixes)",
+		remedy: "raise the quota, " + OrCompact + ", then disarm the alarm; " +
+			"\"kvorum du\" shows the largest prefixes",
 		command: "kvorum alarm disarm",
 		texts: texts{
 			StatusErrors:   "memberID:{decimal} alarm:NOSPACE",
@@ -313,7 +313,7 @@ var table = []row{
 	{
 		code: MemoryExceeded, severity: Critical, scope: ScopeMachine, effects: rejects,
 		message: "{member} rejects writes, because its memory budget is exceeded",
-		remedy:  "delete keys and compact the history, or raise --memory-budget",
+		remedy:  "raise --memory-budget, " + OrCompact,
 		texts:   texts{StatusErrors: MemoryExceededStatus, Rejecting: MemoryExceededStatus},
 	},
 	{
@@ -699,7 +699,7 @@ var table = []row{
 	{
 		code: QuotaLow, severity: Warning, scope: ScopeStore,
 		message: "{member} has used {detail}",
-		remedy:  "compact the history, delete keys, or raise the quota",
+		remedy:  "raise the quota, " + OrCompact,
 	},
 	{
 		code: ClientThrottled, severity: Warning, scope: ScopeMember,
@@ -751,7 +751,7 @@ var table = []row{
 	{
 		code: MemoryLow, severity: Warning, scope: ScopeMachine,
 		message: "{member} is short of memory: {detail}",
-		remedy:  "delete keys and compact the history, or raise --memory-budget",
+		remedy:  "raise --memory-budget, " + OrCompact,
 	},
 	{
 		code: DescriptorsLow, severity: Warning, scope: ScopeMachine,

@@ -23,6 +23,7 @@ type Store interface {
 	History
 	AwaitPruning(ctx context.Context) error
 	Children(b mvcc.ListRequest) (*mvcc.Listing, error)
+	DeleteCost(deletes []*pb.DeleteRangeRequest, maxBytes int64) (mvcc.DeleteCost, error)
 	Deleted(q mvcc.DeletedRequest) (mvcc.DeletedPage, error)
 	Failure() error
 	KeyHistory(q mvcc.HistoryRequest) (_ []mvcc.KeyChange, _ bool, err error)
@@ -38,6 +39,8 @@ type Service struct {
 	Store    Store
 	// Archive is nil if the member has none.
 	Archive Archive
+	// Retention returns what becomes of the values that are deleted now.
+	Retention func() Retention
 }
 
 // Range reads keys. The read is linearizable unless req.Serializable is set.

@@ -23,7 +23,7 @@ import (
 // ErrDiskFull is returned for a write that adds data while the disk of the member, of the leader,
 // or of too many voters is nearly full. Such a write was not applied.
 var ErrDiskFull = errors.New("not enough disk space; nothing was written: free up or add disk " +
-	"space, or delete keys and compact the history")
+	"space, " + health.OrCompact)
 
 // rejectAfter is how long writes wait on a full disk before they are rejected. Truncating the Raft
 // log or merging files may free space in that time.
@@ -70,6 +70,8 @@ type Disk struct {
 	stopping atomic.Pointer[<-chan struct{}]
 	// failedAt is the time at which a write last found the disk full, or nil.
 	failedAt atomic.Pointer[time.Time]
+	// delayedAt is the time at which a write last waited while a quorum was short of space, or nil.
+	delayedAt atomic.Pointer[time.Time]
 
 	latest      atomic.Pointer[sample]
 	overdraftMu sync.Mutex // see tryOverdraw
@@ -158,6 +160,9 @@ func (d *Disk) TryReserve(sizeBytes int64) bool {
 func (d *Disk) Reserve(ctx context.Context, sizeBytes int64) error {
 	for {
 		last := d.latest.Load()
+		if d.IsQuorumShort() {
+			d.delayedAt.Store(new(time.Now()))
+		}
 		wait.Signal(d.sampleDue)
 		if !wait.On(ctx, last.replaced) {
 			return context.Cause(ctx)
@@ -197,6 +202,14 @@ func (d *Disk) IsShort() bool { return d.latest.Load().own.IsShort() }
 // IsQuorumShort reports whether every quorum has a member whose disk is short of space.
 func (d *Disk) IsQuorumShort() bool {
 	return d.latest.Load().quorumGrantBytes != disk.Unlimited
+}
+
+// DelaysWrites reports whether a quorum has no space for any write, or too little for the rate at
+// which this member receives them.
+func (d *Disk) DelaysWrites() bool {
+	delayedAt := d.delayedAt.Load()
+	isDelaying := delayedAt != nil && time.Since(*delayedAt) < rejectAfter
+	return d.latest.Load().quorumGrantBytes == 0 || isDelaying && d.IsQuorumShort()
 }
 
 // Observe reports whether the member's own disk limits its writes.

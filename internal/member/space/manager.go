@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -38,6 +39,7 @@ type Limits struct {
 type Store interface {
 	AlarmActive(kind pb.AlarmType, member group.MemberID) bool
 	CompactRevision() int64
+	HistoryBytes() int64
 	Quotas() []store.Quota
 	SizeBytes() int64
 }
@@ -113,6 +115,31 @@ func (m *Manager) OverQuota(req proto.Message) bool {
 	return cost != 0 && m.Store.SizeBytes()+cost >= quota
 }
 
+// SpareBytes returns how much the database may grow before the Policy is about to compact its
+// newest history. All older history goes first, so only the current keys count. The result is
+// math.MaxInt64 if growth causes no compaction.
+func (m *Manager) SpareBytes(isShortOfDisk bool) int64 {
+	quota := m.Quota()
+	switch {
+	case !m.Active():
+		return math.MaxInt64
+	case isShortOfDisk:
+		return 0
+	case quota < 0:
+		return math.MaxInt64
+	}
+	// Other clients fill the last tenth before an operator can react.
+	return quota - quota/10 - m.requiredBytes()
+}
+
+// requiredBytes returns the size of the database without the history that the Policy can discard.
+func (m *Manager) requiredBytes() int64 {
+	if m.Active() {
+		return m.Store.SizeBytes() - m.Store.HistoryBytes()
+	}
+	return m.Store.SizeBytes()
+}
+
 // RaiseNoSpace raises the NOSPACE alarm for this member. All members then reject requests that need
 // space until the alarm is disarmed. It does nothing if the alarm is active or being raised, or if
 // only one request was too large and the alarm would be disarmed at once.
@@ -128,7 +155,7 @@ func (m *Manager) RaiseNoSpace(ctx context.Context) {
 	defer m.noSpaceMu.Unlock()
 	setting := cmp.Or(m.QuotaSetting, "--quota-backend-bytes")
 	m.Local.Logger.Warn("database quota exceeded; writes are rejected until the NOSPACE alarm is "+
-		"disarmed. Delete keys or raise "+setting+", compact the history, then disarm the alarm",
+		"disarmed. Raise "+setting+", "+health.OrCompact+", then disarm the alarm",
 		"size-bytes", m.Store.SizeBytes(), "quota-bytes", m.Quota())
 	err := m.Propose(ctx, &pb.InternalRaftRequest{Alarm: &pb.AlarmRequest{
 		Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE,
@@ -160,7 +187,9 @@ func (m *Manager) WarnOfFullQuotas() {
 func (m *Manager) Observe() (all []health.Observation) {
 	compact := ""
 	if revision := m.Local.Revision(); revision > m.Store.CompactRevision() {
-		compact = fmt.Sprint("kvorum compact ", revision)
+		// The snapshot keeps the history, which may be the only copy of deleted keys.
+		compact = fmt.Sprintf("kvorum snapshot save history-%d.db && kvorum compact %[1]d",
+			revision)
 	}
 	for _, a := range m.Local.ActiveAlarms() {
 		o := health.Alarm(a.MemberID, a.Alarm.String())
@@ -170,7 +199,7 @@ func (m *Manager) Observe() (all []health.Observation) {
 		all = append(all, o)
 	}
 	size, quota := m.Store.SizeBytes(), m.Quota()
-	if all == nil && health.IsNearlyFull(size, quota) {
+	if all == nil && health.IsNearlyFull(m.requiredBytes(), quota) {
 		all = append(all, health.Observation{
 			Code: health.QuotaLow, Command: compact,
 			Detail: terminal.Size(size) + " of its quota of " + terminal.Size(quota),

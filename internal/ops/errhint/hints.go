@@ -39,10 +39,8 @@ var requestHints = []struct {
 	},
 	{
 		rpctypes.ErrGRPCNoSpace,
-		"the storage quota is exhausted: delete keys or raise --quota-backend-bytes, then run " +
-			"kvorum compact REVISION (\"kvorum du\" shows the revision and the largest " +
-			"prefixes), then kvorum alarm disarm if status shows an alarm; kvorum cluster update " +
-			"raises a logical cluster's quota",
+		"the storage quota is exhausted: " + raiseQuota + ", or delete keys and " + compact +
+			"; then run kvorum alarm disarm if status shows an alarm",
 	},
 	{rpctypes.ErrGRPCRootUserNotExist, "create the user with kvorum user add root"},
 	{rpctypes.ErrGRPCRootRoleNotExist, "grant the role with kvorum user grant-role root root"},

@@ -3,13 +3,22 @@ package errhint
 import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/status"
+
+	"github.com/kvorum/kvorum/internal/member/health"
 )
 
 const quotaHint = "delete keys under the prefix, or raise its limit with kvorum quota update " +
 	"(kvorum quota list shows the quotas whose prefix you may read)"
 
-const historyHint = "run kvorum compact REVISION (\"kvorum du\" shows the revision), or raise " +
-	"--quota-backend-bytes; kvorum cluster update raises a logical cluster's quota"
+// The two remedies for a full database. The one that discards nothing always comes first.
+const (
+	raiseQuota = "raise --quota-backend-bytes (kvorum cluster update raises a logical cluster's " +
+		"quota)"
+	compact = "run kvorum compact REVISION (\"kvorum du\" shows the revision and the largest " +
+		"prefixes; " + health.CompactionRisk + ")"
+)
+
+const historyHint = raiseQuota + ", or " + compact
 
 // forQuota returns the description of the prefix quota that rejected a write, and the remedy. It
 // returns "" for any other status.

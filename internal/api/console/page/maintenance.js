@@ -60,7 +60,8 @@ function compact() {
     return consequence(
       `This permanently discards ${counted(revision - oldest, 'revision')} before revision ${digits(revision)}: ` +
         'old values, deleted keys, and the record of who changed them. Current values are kept. ' +
-        'Watchers that are behind that revision are canceled.',
+        'Watchers that are behind that revision are canceled. Without an archive, these changes ' +
+        'can no longer be undone: to keep a copy, first download a snapshot.',
       'bad',
     );
   };
@@ -176,7 +177,8 @@ function renderSpace(m) {
   const used = `The database uses ${bytes(size)} of its quota of ${bytes(quota)}.`;
   return size >= quota
     ? consequence(
-        `${used} The next write raises the alarm again: first delete keys and compact the history.`,
+        `${used} The next write raises the alarm again: first raise the quota, or delete keys and ` +
+          'compact the history. A compaction discards the old values that an undo needs.',
         'bad',
       )
     : consequence(

@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
+	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
 )
 
 const (
@@ -50,6 +51,8 @@ type DeleteCost struct {
 	Keys int64
 	// WriteBytes is the result of DeleteBytes, and ResponseBytes is for the previous values.
 	WriteBytes, ResponseBytes int64
+	// TombstoneBytes is what the delete adds to the logical size.
+	TombstoneBytes int64
 }
 
 // AddDeleteCost adds the cost of req to sum. It stops once sum.WriteBytes exceeds maxBytes.
@@ -59,6 +62,7 @@ func (rd *Reader) AddDeleteCost(sum *DeleteCost, req *pb.DeleteRangeRequest, max
 	iv := index.IntervalOf(req.Key, req.RangeEnd)
 	return pinned.AscendExisting(iv, index.WithoutValues, func(e *index.Entry) bool {
 		sum.Keys++
+		sum.TombstoneBytes += int64(len(e.Key)) + record.OverheadBytes
 		sum.WriteBytes += DeleteBytes(1, int64(len(e.Key)))
 		if req.PrevKv {
 			sum.ResponseBytes += ResponseBytes(len(e.Key) + e.ValueBytes())
