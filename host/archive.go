@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/host/internal/clock"
 	"github.com/kvorum/kvorum/host/internal/recovery"
 	"github.com/kvorum/kvorum/host/internal/storage"
 	"github.com/kvorum/kvorum/internal/raft/leadertask"
@@ -143,6 +144,20 @@ func replayArchive(
 	return done, err
 }
 
+// clockedSource waits for the clock in Read, because a recorder begins with a read and then takes a
+// mark.
+type clockedSource struct {
+	archive.Source
+	clock *clock.Clock
+}
+
+func (s clockedSource) Read(ctx context.Context) (Index, error) {
+	if err := s.clock.AwaitCheck(ctx); err != nil {
+		return 0, err
+	}
+	return s.Source.Read(ctx)
+}
+
 // startArchiver starts continuous backup, if an archive is configured. The leader writes the
 // archive, and the other members retain their Raft log until the entries are archived.
 func (m *Member) startArchiver(r *replica.Member) {
@@ -151,8 +166,8 @@ func (m *Member) startArchiver(r *replica.Member) {
 		return
 	}
 	cfg := *m.cfg.Archive
-	cfg.Source, cfg.Group, cfg.Writer = archive.SourceOf(r), fmt.Sprintf("%x", m.identity.Cluster),
-		m.cfg.ID
+	cfg.Source, cfg.Now = clockedSource{archive.SourceOf(r), m.clock}, m.clock.Cluster.Now
+	cfg.Group, cfg.Writer = fmt.Sprintf("%x", m.identity.Cluster), m.cfg.ID
 	restore := "Config.RestoreArchive or host.Recall"
 	if m.cfg.archiveFlags != nil {
 		restore = "--restore-archive"

@@ -8,7 +8,7 @@ import (
 )
 
 // SkewClock shifts the member's system clock.
-func (m *Member) SkewClock(by time.Duration) { m.clock.SetSkew(by) }
+func (m *Member) SkewClock(by time.Duration) { m.clock.Cluster.SetSkew(by) }
 
 // MarkForPromotion sets Peer.Promote even on a voter, as Promote did in earlier releases.
 func (m *Member) MarkForPromotion(ctx context.Context) error {

@@ -22,10 +22,10 @@ var ErrUpgradePending = session.ErrUpgradePending
 type CommandInfo struct {
 	// Index is the index of the command's Raft entry; see Indexed.
 	Index Index
-	// Time is the time in UTC at which the command was proposed, by the proposing member's clock,
-	// or the Time of the previous command if that is later. It never decreases. A clock that is
-	// more than a minute away from those of most voters is not used. If Time gets that far ahead
-	// anyway, it keeps its lead and continues to pass at the normal rate.
+	// Time is the time in UTC at which the command was proposed, by the median of the voters'
+	// clocks, or the Time of the previous command if that is later. It never decreases. If Time
+	// gets more than a minute ahead of the clocks, it keeps its lead and continues to pass at the
+	// normal rate.
 	//
 	// It is the zero Time only at feature level 0, which a group of an earlier release leaves as
 	// soon as all its members are running, even with Config.HoldUpgrade.

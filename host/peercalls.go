@@ -3,7 +3,7 @@ package host
 import (
 	"context"
 	"encoding/binary"
-	"sync"
+	"errors"
 	"time"
 
 	"google.golang.org/grpc"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/host/hostpb"
 	"github.com/kvorum/kvorum/host/internal/discovery"
+	"github.com/kvorum/kvorum/internal/raft/clusterclock"
 )
 
 // The service kvorum.host.v1.Peer is served only on Raft connections. Its requests are a
@@ -31,7 +32,7 @@ func (m *Member) registerPeerServices(r grpc.ServiceRegistrar) {
 	m.witness.Register(r)
 	r.RegisterService(&grpc.ServiceDesc{ServiceName: peerService, Methods: []grpc.MethodDesc{
 		peerMethod(clockMethod, func(uint64) []uint64 {
-			return []uint64{uint64(m.clock.System().UnixNano())}
+			return []uint64{uint64(m.clock.Cluster.Read().System)}
 		}),
 		peerMethod(trailMethod, func(checkpoint uint64) []uint64 {
 			return m.state.Host().Trail(Index(checkpoint))
@@ -60,12 +61,14 @@ func peerMethod(name string, respond func(uint64) []uint64) grpc.MethodDesc {
 }
 
 // queryPeer calls a method of the peer service. It returns nil if the call fails.
-func (m *Member) queryPeer(id MemberID, method string, argument uint64) (out []uint64) {
+func (m *Member) queryPeer(
+	ctx context.Context, id MemberID, method string, argument uint64,
+) (out []uint64) {
 	conn, err := m.transport.Conn(id)
 	if err != nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(m.ctx, peerQueryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, peerQueryTimeout)
 	defer cancel()
 	resp := new(wrapperspb.BytesValue)
 	if conn.Invoke(ctx, "/"+peerService+"/"+method, wrapperspb.UInt64(argument), resp) != nil {
@@ -77,27 +80,21 @@ func (m *Member) queryPeer(id MemberID, method string, argument uint64) (out []u
 	return out
 }
 
-// voterClocks returns the system time of the connected voters.
-func (m *Member) voterClocks() []time.Time {
-	var (
-		mu    sync.Mutex
-		all   sync.WaitGroup
-		peers []time.Time
-	)
+// voterClocks implements clock.Config.Voters.
+func (m *Member) voterClocks() (peers []clusterclock.Peer) {
 	for _, id := range m.state.Position().Config.Voters {
-		if id == m.id || id.IsWitness() || !m.contacts.recent(id, m.cfg.stallTimeout()) &&
-			!m.transport.PeerStatus(id).Active() {
+		if id == m.id || id.IsWitness() {
 			continue
 		}
-		all.Go(func() {
-			if resp := m.queryPeer(id, clockMethod, 0); len(resp) == 1 {
-				mu.Lock()
-				defer mu.Unlock()
-				peers = append(peers, time.Unix(0, int64(resp[0])))
+		peers = append(peers, func(ctx context.Context) (clusterclock.Reading, error) {
+			if m.contacts.recent(id, m.cfg.stallTimeout()) || m.transport.PeerStatus(id).Active() {
+				if resp := m.queryPeer(ctx, id, clockMethod, 0); len(resp) == 1 {
+					return clusterclock.Reading{System: int64(resp[0])}, nil
+				}
 			}
+			return clusterclock.Reading{}, errors.New("the voter has not reported its clock")
 		})
 	}
-	all.Wait()
 	return peers
 }
 

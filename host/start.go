@@ -184,7 +184,7 @@ func (m *Member) start(first hoststate.Initial) error {
 	o.First, o.Host.Notifier = first, &m.changes
 	o.AwaitReplay = m.awaitReplay
 	o.Host.PeerTrail = func(id MemberID, checkpoint Index) []uint64 {
-		return m.queryPeer(id, trailMethod, uint64(checkpoint))
+		return m.queryPeer(m.ctx, id, trailMethod, uint64(checkpoint))
 	}
 	state, err := m.cfg.State.open(o)
 	if err != nil {

@@ -24,6 +24,7 @@ func (s *Server) start() {
 		s.startOwnTasks, // before the cutover from etcd can happen
 		s.startAdmission,
 		s.startDisk,
+		s.startClock,
 		s.Leases.Start,
 		s.Cluster.Start,
 		s.Maintenance.Start,

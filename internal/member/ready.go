@@ -48,6 +48,7 @@ func (s *Server) runPublish(ctx context.Context, etcd engine.Etcd) {
 	if s.extensions.Setup != nil {
 		s.extensions.Setup(ctx)
 	}
+	_ = s.Local.AwaitClock(ctx) // spares the first write that wait, and is otherwise repeated by it
 	s.Local.Setup.Open()
 	s.warnOfUnknownLimitedUsers()
 	if s.extensions.BeforeReady != nil {

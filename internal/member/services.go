@@ -38,7 +38,7 @@ func (s *Server) assemble(have datadir.Identity, jwt *auth.JWT, damage *integrit
 	s.Local = local.New(local.Config{
 		ID: have.Member, Cluster: have.Cluster, Name: c.Name, Disk: have.Disk,
 		Policy: c.Policy.Policy, ElectionTimeout: c.ElectionTimeout(),
-		RequestLimits: c.RequestLimits, Store: s.store,
+		RequestLimits: c.RequestLimits, Store: s.store, ClockPeers: s.clockPeers,
 		Unfit: func() bool { return s.Integrity.Unfit() }, Observer: c.Observer, Logger: c.Logger,
 	})
 	s.tasks, s.Reports = supervisor.New(s.Local, s.ended), &peerrpc.Reports{Local: s.Local}

@@ -73,14 +73,14 @@ func (t *markQueue) after(index group.Index) []Mark {
 }
 
 // lag returns the age of the first mark beyond index, or 0 if there is none.
-func (t *markQueue) lag(index group.Index) time.Duration {
+func (t *markQueue) lag(index group.Index, now time.Time) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	n, _ := slices.BinarySearchFunc(t.marks, index+1, byIndex)
 	if n == len(t.marks) {
 		return 0
 	}
-	return max(0, time.Since(t.marks[n].Time))
+	return max(0, now.Sub(t.marks[n].Time))
 }
 
 func byIndex(m Mark, index group.Index) int { return cmp.Compare(m.Index, index) }

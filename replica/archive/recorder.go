@@ -79,6 +79,10 @@ type Config struct {
 	// CheckStore, if set, is called before uploads. While it returns an error, for example because
 	// a volume is not mounted, the recorder treats the store as unavailable.
 	CheckStore func() error
+	// Now returns the time for a Mark. While isChecked is false, the time may be wrong, and marks
+	// are recorded only where one is required. The default is the system clock. Package host
+	// sets it to the median of the voters' clocks.
+	Now func() (_ time.Time, isChecked bool)
 	// Budget may be shared with other recorders in the process. Nil means a private budget.
 	Budget *Budget
 
@@ -121,6 +125,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.CheckStore == nil {
 		c.CheckStore = func() error { return nil }
+	}
+	if c.Now == nil {
+		c.Now = func() (time.Time, bool) { return time.Now(), true }
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
@@ -256,7 +263,7 @@ func (r *Recorder) Status() Status {
 	}
 	r.mu.Unlock()
 	s.Problem = cmp.Or(s.Problem, s.Tried.Failure())
-	s.Lag = r.queue.lag(s.Archived.Index)
+	s.Lag = r.queue.lag(s.Archived.Index, r.now())
 	return s
 }
 
@@ -268,7 +275,7 @@ func (r *Recorder) NeededFrom() group.Index {
 	isRecording, last, uploadedAt := r.status.Recording, r.status.Archived.Index, r.uploadedAt
 	r.mu.Unlock()
 	// In an idle group, the last upload is old, but no entry is waiting.
-	stalled := min(time.Since(uploadedAt), r.queue.lag(last))
+	stalled := min(time.Since(uploadedAt), r.queue.lag(last, r.now()))
 	if !isRecording || stalled > r.cfg.Interval+min(10*r.cfg.Interval, maxRetryDelay) {
 		return 0
 	}
@@ -305,7 +312,9 @@ func (r *Recorder) Follow(ctx context.Context) {
 	defer sample.Stop()
 	defer look.Stop()
 	for {
-		r.sample()
+		if _, isChecked := r.cfg.Now(); isChecked {
+			r.sample()
+		}
 		select {
 		case <-sample.C:
 		case <-look.C:
@@ -324,9 +333,15 @@ func (r *Recorder) Follow(ctx context.Context) {
 
 func (r *Recorder) sample() Mark {
 	index, label := r.cfg.Source.Applied()
-	m := Mark{Index: index, Label: label, Time: rounded(time.Now())}
+	m := Mark{Index: index, Label: label, Time: rounded(r.now())}
 	r.queue.add(m)
 	return m
+}
+
+// now returns the best available time, whether or not it is checked.
+func (r *Recorder) now() time.Time {
+	now, _ := r.cfg.Now()
+	return now
 }
 
 // pollProgress reads how far another member has archived. If the archive belongs to another group,

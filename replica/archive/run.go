@@ -643,7 +643,7 @@ func (w *recording) writeState(ctx context.Context, after bool) (Base, error) {
 	if err != nil {
 		return Base{}, err
 	}
-	at := Mark{Index: view.Position().Index, Label: label, Time: rounded(time.Now())}
+	at := Mark{Index: view.Position().Index, Label: label, Time: rounded(w.now())}
 	closed := false
 	complete := func() error {
 		closed = true // close early: the wait may be long, and an open view pins disk space

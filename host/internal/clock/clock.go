@@ -3,19 +3,20 @@ package clock
 import (
 	"context"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/kvorum/kvorum/host/internal/probe"
+	"github.com/kvorum/kvorum/internal/raft/clusterclock"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 const (
-	// maxClockSkew is the difference up to which two clocks agree.
-	maxClockSkew = time.Minute
+	// maxLead is how far replicated time may be ahead before timestamps continue from it. Up to
+	// that, it stands still until the clocks have caught up.
+	maxLead = time.Minute
 	// clockCheckInterval is how often a member reads the clocks of the voters.
 	clockCheckInterval = 5 * time.Second
 )
@@ -24,8 +25,8 @@ const (
 type Config struct {
 	// Read waits until the member has applied every acknowledged write.
 	Read func(context.Context) (group.Index, error)
-	// Voters returns the system time of the other voters that respond.
-	Voters func() []time.Time
+	// Voters returns the other voters.
+	Voters func() []clusterclock.Peer
 	// Replicated returns the time of the last applied command.
 	Replicated func() time.Time
 	// Offset, if not nil, is added to every timestamp. A test moves the time of a whole group with
@@ -36,25 +37,30 @@ type Config struct {
 
 // Clock provides the timestamps of commands. It is safe for concurrent use.
 type Clock struct {
-	cfg Config
-	// skew is added to the system clock.
-	skew atomic.Int64
-	// reference is the time that the next timestamp should be close to. It is nil until the first
-	// check.
-	reference atomic.Pointer[reading]
-	first     sync.Once
+	// Cluster is the time of the voters' clocks.
+	Cluster *clusterclock.Clock
 
-	mu sync.Mutex // guards the following fields
+	cfg Config
+	// isStarted is set by the first check.
+	isStarted atomic.Bool
+	// ahead replaces Cluster while replicated time is more than maxLead ahead. Otherwise it is nil.
+	ahead atomic.Pointer[reading]
+
+	mu sync.Mutex // guards the following field
 	// replicated is the observation of replicated time that is furthest ahead.
 	replicated reading
-	problem    string // as last logged
 }
 
 // New returns a clock that follows the system clock until its first check.
-func New(cfg Config) *Clock { return &Clock{cfg: cfg} }
-
-// SetSkew simulates a wrong system clock.
-func (c *Clock) SetSkew(by time.Duration) { c.skew.Store(int64(by)) }
+func New(cfg Config) *Clock {
+	c := &Clock{cfg: cfg}
+	// Replicated time is at or before the right time. A clock that is ahead is thus never closer to
+	// it than the right one, and one that is behind can still be corrected later.
+	c.Cluster = clusterclock.New(clusterclock.Config{
+		Peers: cfg.Voters, TieBreak: c.lastCommand, Logger: cfg.Logger,
+	})
+	return c
+}
 
 // reading is the value of another clock at a local instant.
 type reading struct {
@@ -62,26 +68,16 @@ type reading struct {
 	at    time.Time
 }
 
-// extrapolate returns the other clock's value at a later instant.
-func (r reading) extrapolate(at time.Time) time.Time { return r.value.Add(at.Sub(r.at)) }
+// now returns the other clock's current value.
+func (r reading) now() time.Time { return r.value.Add(time.Since(r.at)) }
 
-// System returns the time of the system clock.
-func (c *Clock) System() time.Time {
-	return time.Now().Round(0).Add(time.Duration(c.skew.Load()))
-}
-
-// Now returns the timestamp for a command. Every proposal calls it, so it reads the clock once and
-// computes in nanoseconds.
+// Now returns the timestamp for a command.
 func (c *Clock) Now() time.Time {
-	at := time.Now()
-	stamp := at.UnixNano() + c.skew.Load()
-	if r := c.reference.Load(); r != nil {
-		expected := r.value.UnixNano() + int64(at.Sub(r.at))
-		if time.Duration(expected-stamp).Abs() > maxClockSkew {
-			stamp = expected
-		}
+	if ahead := c.ahead.Load(); ahead != nil {
+		return ahead.now().Add(c.offset())
 	}
-	return time.Unix(0, stamp).Add(c.offset())
+	now, _ := c.Cluster.Now() // a step of the system clock is ignored until the next check
+	return now.Add(c.offset())
 }
 
 func (c *Clock) offset() time.Duration {
@@ -91,51 +87,22 @@ func (c *Clock) offset() time.Duration {
 	return time.Duration(c.cfg.Offset.Load())
 }
 
-func clocksAgree(a, b time.Time) bool { return a.Sub(b).Abs() <= maxClockSkew }
-
-// update sets the reference from the voters' clocks and the replicated time. It returns a warning
-// when a new problem appears.
-func (c *Clock) update(peers []time.Time, replicated time.Time) (warning string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	at, system := time.Now(), c.System()
-	// With an even number of clocks the earlier one wins, because only it can be corrected later.
-	all := append(peers, system)
-	slices.SortFunc(all, time.Time.Compare)
-	reference, problem := all[(len(all)-1)/2], ""
-	if len(all)%2 == 0 && replicated.Sub(reference) > maxClockSkew {
-		reference = all[len(all)/2] // the earlier one is evidently behind
-	}
-	if !clocksAgree(reference, system) {
-		problem = "the system clock differs from those of other voters; using theirs for " +
-			"timestamps. Synchronize the members' clocks"
-	}
-	if c.replicated.at.IsZero() || replicated.After(c.replicated.extrapolate(at)) {
-		c.replicated = reading{replicated, at}
-	}
-	if replicated.Sub(reference) > maxClockSkew {
-		reference = c.replicated.extrapolate(at)
-		problem = "replicated time is ahead of the members' clocks, because a clock is or was " +
-			"wrong; timestamps continue from it at the normal rate"
-	}
-	c.reference.Store(&reading{reference, at})
-	if problem == c.problem {
-		return ""
-	}
-	c.problem = problem
-	return problem
-}
+func (c *Clock) lastCommand() time.Time { return c.cfg.Replicated().Add(-c.offset()) }
 
 // AwaitCheck checks the clock before the member's first timestamp.
 func (c *Clock) AwaitCheck(ctx context.Context) error {
-	if c.reference.Load() != nil {
+	if c.isStarted.Load() {
 		return nil
 	}
 	// A quorum is connected after a read, and the replicated time is current.
 	if _, err := c.cfg.Read(ctx); err != nil {
 		return err
 	}
-	c.first.Do(c.check)
+	if err := c.Cluster.CheckIfNeeded(ctx); err != nil {
+		return err
+	}
+	c.compareWithReplicated()
+	c.isStarted.Store(true)
 	return nil
 }
 
@@ -146,15 +113,27 @@ func (c *Clock) Run(ctx context.Context) {
 			return
 		}
 	}
-	for wait.For(ctx, clockCheckInterval) {
-		c.check()
+	for wait.For(ctx, clockCheckInterval) && c.Cluster.Check(ctx) == nil {
+		c.compareWithReplicated()
 	}
 }
 
-// check compares the system clock with those of the voters.
-func (c *Clock) check() {
-	warning := c.update(c.cfg.Voters(), c.cfg.Replicated().Add(-c.offset()))
-	if warning != "" {
-		c.cfg.Logger.Warn(warning, "system-time", c.System(), "timestamp", c.Now())
+// compareWithReplicated sets or clears c.ahead.
+func (c *Clock) compareWithReplicated() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	replicated := c.lastCommand()
+	if c.replicated.at.IsZero() || replicated.After(c.replicated.now()) {
+		c.replicated = reading{replicated, time.Now()}
+	}
+	now, _ := c.Cluster.Now()
+	if replicated.Sub(now) <= maxLead {
+		c.ahead.Store(nil)
+		return
+	}
+	if c.ahead.Swap(new(c.replicated)) == nil {
+		c.cfg.Logger.Warn("replicated time is ahead of the members' clocks, because a clock is or "+
+			"was wrong; timestamps continue from it at the normal rate",
+			"clocks", now, "timestamp", c.Now())
 	}
 }

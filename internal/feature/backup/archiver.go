@@ -157,6 +157,15 @@ type source struct {
 	state *store.Store
 }
 
+// Read also waits for the clock, because a recorder begins with a read and then takes a mark.
+func (s source) Read(ctx context.Context) (group.Index, error) {
+	index, err := s.Member.Read(ctx)
+	if err != nil {
+		return 0, err
+	}
+	return index, s.AwaitClock(ctx)
+}
+
 func (s source) Applied() (group.Index, uint64) {
 	index, revision := s.state.Applied()
 	return index, uint64(revision)

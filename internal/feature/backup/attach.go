@@ -64,6 +64,7 @@ func newArchiver(a *member.Assembly, home, scratch string) *Archiver {
 		to.Signs = func() []string { return []string{""} }
 	}
 	to.Group, to.Writer = fmt.Sprintf("%x", a.Local.ClusterID()), c.Name
+	to.Now = a.Local.Now
 	to.Logger = cmp.Or(to.Logger, c.Logger)
 	cfg := Config{
 		Archive: to, Disk: a.Local.Disk(), Home: home,

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/raft/clusterclock"
 	"github.com/kvorum/kvorum/internal/raft/engine"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
@@ -67,6 +68,8 @@ type Config struct {
 	Store Store
 	// Unfit reports whether the database is too corrupt to serve clients.
 	Unfit func() bool
+	// ClockPeers is clusterclock.Config.Peers.
+	ClockPeers func() []clusterclock.Peer
 	// Observer may be nil.
 	Observer Observer
 	Logger   *slog.Logger
@@ -80,6 +83,7 @@ type Member struct {
 	Transport engine.PeerStatuses
 
 	Policy   Policy
+	Clock    *clusterclock.Clock // see Now
 	Setup    SetupGate
 	Observer Observer
 	Logger   *slog.Logger
@@ -102,6 +106,7 @@ func New(cfg Config) *Member {
 	}
 	return &Member{
 		Policy: cfg.Policy, Observer: cfg.Observer, Logger: cfg.Logger, cfg: cfg,
+		Clock: clusterclock.New(clusterclock.Config{Peers: cfg.ClockPeers, Logger: cfg.Logger}),
 		ready: make(chan struct{}),
 	}
 }

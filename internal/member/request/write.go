@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
@@ -26,6 +25,9 @@ import (
 // out too large to build. APIs must not report it as a rejection.
 var ErrResponseOmitted = errors.New("the write was applied, but its response is too large for " +
 	"this member's memory: do not retry it; read the keys in smaller ranges")
+
+// errClockUnchecked is returned by propose if the write must wait for local.Member.AwaitClock.
+var errClockUnchecked = errors.New("the clock has not been compared with those of the peers")
 
 // maxSignAttempts limits how often a write is authorized and proposed again because users or roles
 // changed before it was applied.
@@ -52,6 +54,8 @@ type pendingWrite struct {
 	sent     []byte // wire encoding of req, or nil
 	// hasDeletionMark is the value of command.Extension.DeletionMark.
 	hasDeletionMark bool
+	// hasAwaitedClock lets the write proceed even if the clock is set again and again.
+	hasAwaitedClock bool
 
 	state    writeState
 	proposal engine.Proposal  // valid in writeProposed
@@ -92,6 +96,8 @@ func (w *pendingWrite) start() {
 		w.state = writeProposed
 	case errors.Is(err, access.ErrWouldBlock):
 		w.state = writeBlocked // the credentials take time to check
+	case errors.Is(err, errClockUnchecked):
+		w.state = writeBlocked // the member has just started, or its clock has been set
 	case access.MayBeStale(err):
 		w.state = writeBlocked // this member may not have applied the caller's permission yet
 	case errors.Is(err, store.ErrNoSpace):
@@ -116,7 +122,10 @@ func (w *pendingWrite) propose(by *pb.RequestHeader) error {
 	if p.cfg.Space.OverQuota(w.req) {
 		return store.ErrNoSpace
 	}
-	source := w.appendSource(make([]byte, 0, attribution.MaxBytes), by)
+	source, isChecked := w.appendSource(make([]byte, 0, attribution.MaxBytes), by)
+	if !isChecked && !w.hasAwaitedClock {
+		return errClockUnchecked
+	}
 	data, err := command.EncodeAs(w.req, w.sent, by, source)
 	if err != nil {
 		return err
@@ -246,19 +255,31 @@ func (w *pendingWrite) proposeBlocking(ctx context.Context) error {
 	if err == nil {
 		put := w.compressedPutUnderQuota()
 		w.hasDeletionMark = put != nil && kubeobject.IsDeleting(w.req, put)
-		err = w.propose(by)
+		err = w.proposeWithCheckedClock(ctx, by)
 	}
 	for errors.Is(err, store.ErrNoSpace) {
 		err = p.cfg.Space.MakeRoom(ctx, w.req)
 		if err != nil {
 			break
 		}
-		err = w.propose(by)
+		err = w.proposeWithCheckedClock(ctx, by)
 	}
 	if errors.Is(err, store.ErrNoSpace) {
 		p.cfg.Space.RaiseNoSpace(ctx)
 	}
 	return err
+}
+
+// proposeWithCheckedClock is like propose, but waits for the clock if the write has a timestamp.
+func (w *pendingWrite) proposeWithCheckedClock(ctx context.Context, by *pb.RequestHeader) error {
+	if err := w.propose(by); !errors.Is(err, errClockUnchecked) {
+		return err
+	}
+	if err := w.pipeline.local.AwaitClock(ctx); err != nil {
+		return err
+	}
+	w.hasAwaitedClock = true
+	return w.propose(by)
 }
 
 // compressedPutUnderQuota returns the put of a compressed Kubernetes object that a prefix quota may
@@ -283,15 +304,17 @@ func (w *pendingWrite) compressedPutUnderQuota() *pb.PutRequest {
 type withHeader interface{ GetHeader() *pb.ResponseHeader }
 
 // appendSource appends the attribution of the write to b. It appends nothing if the write cannot
-// change keys, or if the feature level does not allow attribution yet.
-func (w *pendingWrite) appendSource(b []byte, by *pb.RequestHeader) []byte {
+// change keys, or if the feature level does not allow attribution yet. isChecked is false if
+// the time in it may be wrong; see local.Member.Now.
+func (w *pendingWrite) appendSource(b []byte, by *pb.RequestHeader) (_ []byte, isChecked bool) {
 	cause, changesKeys := command.OperationOf(w.req).Cause()
 	if !changesKeys || w.pipeline.cfg.Store.FeatureLevel() < level.Attribution {
-		return b
+		return b, true
 	}
-	source := attribution.Source{Time: time.Now(), Cause: cause}
+	now, isChecked := w.pipeline.local.Now()
+	source := attribution.Source{Time: now, Cause: cause}
 	if !w.who.IsInternal() { // the server signs its own requests as root, but no user sent them
 		source.User, source.Client = by.GetUsername(), w.who.Client
 	}
-	return attribution.Append(b, &source)
+	return attribution.Append(b, &source), isChecked
 }

@@ -43,4 +43,5 @@ const (
 // Release 0.9.0 introduced level 6.
 const (
 	CompressedObjects = 6 // deletion of compressed Kubernetes objects under a full quota
+	ClusterTime       = 6 // timestamps from the median of the members' clocks
 )
