@@ -11,8 +11,8 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// Marks are ordered by index, but their times come from wall clocks, which can be wrong for a while
-// and differ between leaders. A time is therefore located among all marks before a restore begins:
+// Marks are ordered by index, but their times can be wrong for a while, on a single member and in
+// the archives of older releases. A time is therefore located among all marks before a restore:
 //
 //	clock ahead    10:00   11:01   10:02   10:03   10:04     10:03:30 is crossed twice
 //	clock behind   10:00   09:01   09:02   10:03   10:04     10:01:30 may be before either 09:0x
@@ -53,6 +53,22 @@ func (p markPair) explainedBy(step markPair) bool {
 	return step.to.Time.Before(p.to.Time) && p.from.Time.Sub(step.to.Time) <= clockTolerance
 }
 
+// candidates returns the marks to which the time of the crossing p may refer. They include those
+// between p and the nearest steps that explain it, because their times are wrong.
+func (p markPair) candidates(steps []markPair) (first, last Mark) {
+	first, last = p.from, p.from
+	for _, step := range steps {
+		switch {
+		case !p.explainedBy(step):
+		case step.to.Index <= p.from.Index:
+			first = step.from
+		case last.Index == p.from.Index:
+			last = step.from
+		}
+	}
+	return first, last
+}
+
 // target is a Point, and for a time also the crossing at which it was located.
 type target struct {
 	Point
@@ -86,19 +102,7 @@ func (h *History) locate(p Point, read markReader) (target, error) {
 	if err != nil {
 		return out, err
 	}
-	var crossings, steps []markPair
-	crossed := false // since the last step; skew can repeat a crossing
-	for i := 1; i < len(marks); i++ {
-		switch pair := (markPair{marks[i-1], marks[i]}); {
-		case pair.stepsBack():
-			steps, crossed = append(steps, pair), false
-		case pair.crosses(p.Time) && !crossed:
-			crossings, crossed = append(crossings, pair), true
-		}
-	}
-	sound := slices.DeleteFunc(slices.Clone(crossings), func(c markPair) bool {
-		return slices.ContainsFunc(steps, c.explainedBy)
-	})
+	crossings, sound, steps := findCrossings(marks, p.Time)
 	switch outside := p.Time.Before(h.Bases[0].Time) || p.Time.After(h.Until.Time); {
 	case len(crossings) == 0 || len(sound) == 0 && outside:
 		return out, nil
@@ -116,6 +120,48 @@ func (h *History) locate(p Point, read markReader) (target, error) {
 			"wrong: check the restored data, or restore by revision or index"
 	}
 	return out, nil
+}
+
+// Bracket returns the last mark that may be at or before a time, and the first one that may be
+// after it. They are neighbors unless the time is ambiguous. A mark is zero if there is none.
+func (h *History) Bracket(
+	ctx context.Context, from Store, t time.Time,
+) (before, after Mark, _ error) {
+	marks, err := h.marksAround(t, marksFrom(ctx, from))
+	if err != nil {
+		return before, after, err
+	}
+	crossings, sound, steps := findCrossings(marks, t)
+	switch last := marks[len(marks)-1]; {
+	case len(sound) == 1:
+		return sound[0].from, sound[0].to, nil
+	case len(sound) == 0 && !last.Time.After(t):
+		return last, after, nil
+	case len(crossings) == 0 || len(sound) == 0 && marks[0].Time.After(t):
+		return before, marks[0], nil
+	}
+	_, before = crossings[len(crossings)-1].candidates(steps)
+	first, _ := crossings[0].candidates(steps)
+	next := slices.IndexFunc(marks, func(m Mark) bool { return m.Index > first.Index })
+	return before, marks[next], nil
+}
+
+// findCrossings returns the crossings of t, those of them that are no artifacts, and the backward
+// steps.
+func findCrossings(marks []Mark, t time.Time) (crossings, sound, steps []markPair) {
+	crossed := false // since the last step; skew can repeat a crossing
+	for i := 1; i < len(marks); i++ {
+		switch pair := (markPair{marks[i-1], marks[i]}); {
+		case pair.stepsBack():
+			steps, crossed = append(steps, pair), false
+		case pair.crosses(t) && !crossed:
+			crossings, crossed = append(crossings, pair), true
+		}
+	}
+	sound = slices.DeleteFunc(slices.Clone(crossings), func(c markPair) bool {
+		return slices.ContainsFunc(steps, c.explainedBy)
+	})
+	return crossings, sound, steps
 }
 
 // marksAround returns the marks of the history in index order: all of them near t and near backward
@@ -210,17 +256,11 @@ func describeSteps(steps []markPair, t time.Time) string {
 		formatTime(closest.from.Time), formatTime(closest.to.Time), closest.from.state())
 }
 
-// describeCandidates lists the ranges of states that a time may refer to. A range includes the
-// marks between a crossing and the step that explains it, because their times are wrong.
+// describeCandidates lists the ranges of states that a time may refer to.
 func describeCandidates(crossings, steps []markPair) string {
 	var out []string
 	for _, c := range crossings[:min(len(crossings), maxCandidates)] {
-		first, last := c.from, c.from
-		if i := slices.IndexFunc(steps, c.explainedBy); i >= 0 && steps[i].to.Index <= first.Index {
-			first = steps[i].from
-		} else if i >= 0 {
-			last = steps[i].from
-		}
+		first, last := c.candidates(steps)
 		if text := first.state(); text == last.state() {
 			out = append(out, text)
 		} else {

@@ -1,10 +1,7 @@
 package console
 
 import (
-	"errors"
 	"time"
-
-	"github.com/kvorum/kvorum/internal/member/keys"
 )
 
 const (
@@ -36,7 +33,7 @@ func (h *handler) moments(q *query) (any, error) {
 	}
 	if len(revisions) == 0 {
 		revision, err := h.member.Keys.RevisionAt(q.r.Context(), at)
-		if errors.Is(err, keys.ErrNoHistory) {
+		if err == nil && revision == 0 {
 			return out, nil
 		}
 		return moments{[]moment{{revision, at.UTC()}}}, err

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/api/rest"
+	"github.com/kvorum/kvorum/internal/member/keys"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -78,6 +80,8 @@ func jsonHandler(serve func(*query) (any, error)) http.Handler {
 		switch {
 		case q.err != nil:
 			fail(w, http.StatusBadRequest, "bad_request", q.err.Error())
+		case errors.Is(err, keys.ErrNoHistory):
+			fail(w, http.StatusGone, "no_history", err.Error())
 		case err != nil:
 			rest.Fail(w, err)
 		default:

@@ -90,6 +90,9 @@ type changeLister struct {
 	// next and last are the revisions that remain to be listed. next is 0 while the start is a time
 	// that only the archive can locate. It may then precede the revisions up to untimed.
 	next, last, untimed int64
+	// until is the requested end while it is a time that the member's store could not locate, and
+	// otherwise 0. last is then only an upper bound.
+	until int64
 	// sent is the last change that was sent. A store can fail in the middle of a revision.
 	sent mvcc.Revision
 	// more is ChangesResponse.More.
@@ -107,7 +110,7 @@ func (l *changeLister) locate(ctx context.Context, h History) error {
 	case until.GetUnixMillis() != 0:
 		revision, err := revisionAt(ctx, h, l.keys, until.UnixMillis, 0)
 		if early, ok := errors.AsType[tooEarlyError](err); ok {
-			revision = early.revision // list stops at the first change after the time
+			revision, l.until = early.revision, until.UnixMillis
 		} else if err != nil {
 			return err
 		}
@@ -185,6 +188,9 @@ func (l *changeLister) listStep(
 	}
 	// The numbers after step.Revision belong to a later step.
 	compacted := min(step.Store.CompactRevision(), step.Revision)
+	if err := l.locateEndInStep(ctx, step); err != nil {
+		return err
+	}
 	if l.next == 0 {
 		revision, err := locateInStep(ctx, step, l.keys, start, to)
 		switch {
@@ -203,18 +209,11 @@ func (l *changeLister) listStep(
 			return err
 		}
 	}
-	if err := l.list(ctx, step.Store, min(step.Revision, to), send); err != nil {
+	last, err := l.lastBeforeEnd(ctx, step.Store, min(step.Revision, to))
+	if err != nil {
 		return err
 	}
-	// Without this, a range that has not changed since would be replayed to the end.
-	if until := l.req.Until.GetUnixMillis(); until != 0 {
-		latest, err := timeOf(step.Store, step.Revision)
-		if latest > until {
-			l.last = min(l.last, step.Revision)
-		}
-		return err
-	}
-	return nil
+	return l.listUpTo(ctx, step.Store, last, send)
 }
 
 // skipTo reports a gap up to a revision, and continues after it.
@@ -228,6 +227,16 @@ func (l *changeLister) skipTo(
 
 // list sends the changes up to a revision from a store.
 func (l *changeLister) list(
+	ctx context.Context, h History, to int64, send func(*keyspb.ChangesResponse) error,
+) error {
+	if err := l.locateEnd(ctx, h); err != nil {
+		return err
+	}
+	return l.listUpTo(ctx, h, to, send)
+}
+
+// listUpTo is like list, for revisions that are known not to be after l.until.
+func (l *changeLister) listUpTo(
 	ctx context.Context, h History, to int64, send func(*keyspb.ChangesResponse) error,
 ) error {
 	for l.next <= min(to, l.last) {
@@ -253,7 +262,7 @@ func (l *changeLister) list(
 	return nil
 }
 
-// sendEvents ends the list at the first event after the requested time.
+// sendEvents omits the events that have been sent.
 func (l *changeLister) sendEvents(
 	h History, events []mvcc.Event, send func(*keyspb.ChangesResponse) error,
 ) error {
@@ -268,14 +277,9 @@ func (l *changeLister) sendEvents(
 		l.sent = last
 		return send(full)
 	}
-	until := l.req.Until.GetUnixMillis()
 	for _, e := range events {
 		if !l.sent.Less(e.Revision) {
 			continue
-		}
-		if until != 0 && attribution.UnixMillis(e.Attribution) > until {
-			l.last = 0
-			break
 		}
 		change, err := l.changeOf(h, e)
 		if err != nil {

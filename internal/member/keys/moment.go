@@ -42,7 +42,8 @@ func timeOf(h History, revision int64) (int64, error) {
 // revisionAt returns the revision at which a range has the changes up to a time, and no later ones.
 // known is a revision that is known to have existed by then, or 0.
 //
-// It returns a tooEarlyError if the time may precede what the store can show.
+// It returns a tooEarlyError if the time may precede what the store can show, and an
+// ambiguousTimeError if the range has changes that may have been made before or after it.
 func revisionAt(
 	ctx context.Context, h History, keys mvcc.Selection, millis, known int64,
 ) (int64, error) {
@@ -61,76 +62,125 @@ func revisionAt(
 func searchRevision(
 	ctx context.Context, h History, keys mvcc.Selection, millis, known int64,
 ) (int64, error) {
-	oldest, newest := max(h.CompactRevision(), 1), h.Revision()
-	low, high := oldest, newest // the result is in [low, high]
-	for low < high {
-		middle := high - (high-low)/2
-		found, source, err := h.NextAttribution(middle)
-		if err != nil {
-			return 0, err
-		}
-		if found != 0 && attribution.UnixMillis(source) <= millis {
-			low = min(found, high)
-		} else {
-			high = middle - 1
-		}
+	oldest := max(h.CompactRevision(), 1)
+	c, err := searchTime(h, millis)
+	if err != nil {
+		return 0, err
 	}
-	at, err := timeOf(h, low)
+	c.last = max(c.last, oldest)
+	if c.first < known && known <= c.last {
+		c.first = known
+	}
+	at, err := timeOf(h, c.first)
 	if err != nil {
 		return 0, err
 	}
 	// A concurrent compaction may have removed records, which misleads the search.
-	if compacted := h.CompactRevision(); low < compacted {
-		return 0, tooEarlyError{compacted, millis}
+	if compacted := h.CompactRevision(); c.first < compacted {
+		return 0, tooEarlyError{max(c.last, compacted), millis}
 	}
 	// Revision 1 is the empty store, which precedes everything.
-	existed := low == 1 || low == known || (at != 0 && at <= millis)
-	if !existed {
-		return 0, tooEarlyError{low, millis}
+	if existed := c.first == 1 || c.first == known || at != 0; !existed {
+		return 0, tooEarlyError{c.last, millis}
 	}
-	return alignWithRange(ctx, h, keys, millis, low)
+	if err := checkUnambiguous(ctx, h, keys, millis, c); err != nil {
+		return 0, err
+	}
+	return alignWithRange(ctx, h, keys, millis, c.first)
+}
+
+// checkUnambiguous accepts several candidates if the range is the same in all of them, or if its
+// changes are only as much out of order as right clocks make them.
+func checkUnambiguous(
+	ctx context.Context, h History, keys mvcc.Selection, millis int64, c candidates,
+) error {
+	first, err := nextChange(ctx, h, keys, c.first+1, c.last)
+	if err != nil || first == 0 {
+		return err
+	}
+	last, err := lastChange(ctx, h, keys, first, c.last)
+	if err != nil {
+		return err
+	}
+	for _, revision := range []int64{first, last} {
+		at, err := timeOf(h, revision)
+		if err != nil {
+			return err
+		}
+		if max(at-millis, millis-at) > maxDisorderMillis {
+			return ambiguousTimeError{candidates{first - 1, last}, millis}
+		}
+	}
+	return nil
 }
 
 // alignWithRange moves a revision until the last change of the range up to it is not after the
 // time, and the next one is. Times are not quite in the order of revisions, because each member
-// stamps the requests that it receives.
+// stamps the requests that it receives. A change that is further out of order has a wrong time.
 func alignWithRange(
 	ctx context.Context, h History, keys mvcc.Selection, millis, revision int64,
 ) (int64, error) {
-	for {
-		last, err := lastChanges(ctx, h, keys, max(h.CompactRevision(), 1)+1, revision, 1)
-		if err != nil {
-			return 0, err
-		}
-		if len(last) == 0 {
-			break
-		}
-		at, err := timeOf(h, last[0].Main)
-		if err != nil {
-			return 0, err
-		}
-		if at <= millis {
-			break
-		}
-		revision = last[0].Main - 1
+	// isWithin reports whether a change has a time in (from, from+maxDisorderMillis].
+	isWithin := func(change, from int64) (bool, error) {
+		at, err := timeOf(h, change)
+		return at > from && at <= from+maxDisorderMillis && at != 0, err
 	}
-	for from, newest := revision+1, h.Revision(); from <= newest && ctx.Err() == nil; {
-		changes, next, err := h.Changes(keys, from, newest, 1)
+	for {
+		last, err := lastChange(ctx, h, keys, max(h.CompactRevision(), 1)+1, revision)
 		if err != nil {
 			return 0, err
 		}
-		from = next
-		if len(changes) == 0 {
-			continue
+		if last == 0 {
+			break
 		}
-		at, err := timeOf(h, changes[0].Main)
-		if err != nil || at > millis {
+		isLate, err := isWithin(last, millis)
+		if err != nil {
+			return 0, err
+		}
+		if !isLate {
+			break
+		}
+		revision = last - 1
+	}
+	for newest := h.Revision(); ; {
+		next, err := nextChange(ctx, h, keys, revision+1, newest)
+		if err != nil || next == 0 {
 			return revision, err
 		}
-		revision = changes[0].Main
-		from = revision + 1
+		isEarly, err := isWithin(next, millis-maxDisorderMillis)
+		if err != nil || !isEarly {
+			return revision, err
+		}
+		revision = next
 	}
-	return revision, context.Cause(ctx)
+}
+
+// nextChange returns the first revision in [from, to] that changes a range, or 0.
+func nextChange(
+	ctx context.Context, h History, keys mvcc.Selection, from, to int64,
+) (int64, error) {
+	for from <= to && ctx.Err() == nil {
+		changes, next, err := h.Changes(keys, from, to, 1)
+		if err != nil {
+			return 0, err
+		}
+		if len(changes) > 0 {
+			return changes[0].Main, nil
+		}
+		from = next
+	}
+	return 0, context.Cause(ctx)
+}
+
+// lastChange returns the last revision in [from, to] that changes a range, or 0.
+func lastChange(
+	ctx context.Context, h History, keys mvcc.Selection, from, to int64,
+) (int64, error) {
+	changes, err := lastChanges(ctx, h, keys, from, to, 1)
+	if len(changes) == 0 {
+		return 0, err
+	}
+	return changes[0].Main, nil
 }
 
 // lastChanges returns the last n changes of a range in the revisions [from, to], oldest first. The
@@ -168,6 +218,24 @@ type tooEarlyError struct{ revision, millis int64 }
 
 func (e tooEarlyError) Error() string {
 	return fmt.Sprintf("the history up to revision %d has been compacted or has no times, and "+
-		"%s may be within it", e.revision,
-		time.UnixMilli(e.millis).UTC().Format(time.RFC3339Nano))
+		"%s may be within it", e.revision, formatMillis(e.millis))
+}
+
+// ambiguousTimeError is returned for a time that wrong clocks keep from identifying one revision.
+// It wraps ErrNoHistory.
+type ambiguousTimeError struct {
+	candidates
+	millis int64
+}
+
+func (e ambiguousTimeError) Unwrap() error { return ErrNoHistory }
+
+func (e ambiguousTimeError) Error() string {
+	return fmt.Sprintf("%v: a clock was wrong, so %s may refer to any revision from %d to %d: "+
+		`run "kvorum history" with --since %d --until %[4]d, and specify a revision`,
+		ErrNoHistory, formatMillis(e.millis), e.first, e.last, e.first+1)
+}
+
+func formatMillis(millis int64) string {
+	return time.UnixMilli(millis).UTC().Format(time.RFC3339Nano)
 }

@@ -56,6 +56,7 @@ func (s *Service) scanSizes(
 	}
 	isTooEarly := false
 	if millis := req.Since.GetUnixMillis(); millis != 0 {
+		// No key is selected, so a doubtful time is no error. The response has the revision.
 		q.Since, err = revisionAt(ctx, s.Store, mvcc.Selection{Key: "\x00"}, millis, 0)
 		if early, ok := errors.AsType[tooEarlyError](err); ok {
 			isTooEarly = true

@@ -34,6 +34,11 @@ type Step struct {
 	// Revision is that of Store, unless a restore that kept its revision has used the later ones
 	// again. It is then the last one that both clusters have in common.
 	Revision int64
+	// IsBeforeCompaction is set if the next step may lack the history of this one.
+	IsBeforeCompaction bool
+	// MarkedAt returns the last revision that the archive's marks may place at or before a time, or
+	// 0. The changes of a step cannot show that, because their times may be wrong.
+	MarkedAt func(time.Time) (int64, error)
 }
 
 // Walk replays an archive into a temporary store, so that its past can be read like that of a
@@ -138,21 +143,23 @@ func (w Walk) firstSpan(spans []walkedSpan) int {
 func (w Walk) replay(
 	ctx context.Context, from archive.Store, span walkedSpan, reusedAfter int64,
 ) (err error) {
-	base := span.From
-	for _, b := range span.catalog.Histories[0].Bases {
-		if base.Index < b.Index && b.Index <= span.To.Index && w.reaches(b.Mark) {
-			base = b.Mark
-		}
+	base, err := w.selectBase(ctx, from, span)
+	if err != nil {
+		return err
 	}
+	markedAt := span.markedAt(ctx, from)
 	if err := w.Options.FS.RemoveAll(w.Options.Dir); err != nil {
 		return err
 	}
 	state := &visitedState{State: NewState(w.Options)}
 	defer func() { _ = state.Close() }() // the store is discarded, so its last writes do not matter
 	var until time.Time
-	state.visit = func() error {
+	state.visit = func(isBeforeCompaction bool) error {
 		revision := min(state.store.Revision(), reusedAfter)
-		done, err := w.Visit(Step{Store: state.store, Base: base, Until: until, Revision: revision})
+		done, err := w.Visit(Step{
+			Store: state.store, Base: base, Until: until, Revision: revision, MarkedAt: markedAt,
+			IsBeforeCompaction: isBeforeCompaction,
+		})
 		if err == nil && done {
 			return errVisited
 		}
@@ -168,7 +175,47 @@ func (w Walk) replay(
 		return err
 	}
 	until = span.To.Time
-	return state.visit()
+	return state.visit(false)
+}
+
+// selectBase returns the last base snapshot of a span that precedes w.From, or else the first.
+func (w Walk) selectBase(
+	ctx context.Context, from archive.Store, span walkedSpan,
+) (archive.Mark, error) {
+	history, base, last := span.catalog.Histories[0], span.From, span.To.Index
+	if !w.From.Time.IsZero() {
+		// A later base snapshot only appears to precede the time if the clock was behind.
+		_, after, err := history.Bracket(ctx, from, w.From.Time)
+		if err != nil {
+			return base, err
+		}
+		if after.Index != 0 {
+			last = min(last, after.Index)
+		}
+	}
+	for _, b := range history.Bases {
+		if base.Index < b.Index && b.Index <= last && w.reaches(b.Mark) {
+			base = b.Mark
+		}
+	}
+	return base, nil
+}
+
+// markedAt implements Step.MarkedAt. It reads the archive once for each time.
+func (s walkedSpan) markedAt(
+	ctx context.Context, from archive.Store,
+) func(time.Time) (int64, error) {
+	known := make(map[int64]int64)
+	return func(t time.Time) (int64, error) {
+		if _, ok := known[t.UnixMilli()]; !ok {
+			before, _, err := s.catalog.Histories[0].Bracket(ctx, from, t)
+			if err != nil {
+				return 0, err
+			}
+			known[t.UnixMilli()] = int64(before.Label)
+		}
+		return known[t.UnixMilli()], nil
+	}
 }
 
 func describeSpans(spans []walkedSpan) string {
@@ -190,7 +237,7 @@ func describeSpans(spans []walkedSpan) string {
 // visitedState is a State that calls visit after its base snapshot and between its entries.
 type visitedState struct {
 	*State
-	visit    func() error
+	visit    func(isBeforeCompaction bool) error
 	visitErr error // the last error of Walk.Visit
 }
 
@@ -200,22 +247,27 @@ func (s *visitedState) Begin(at group.Index, term group.Term, from io.Reader) er
 		return err
 	}
 	s.replay = core.NewReplay(visitedStore{s.bounded, s.visit})
-	return s.visit()
+	return s.visit(false)
 }
 
 // visitedStore is the state machine to which a visitedState applies entries.
 type visitedStore struct {
 	*boundedStore
-	visit func() error
+	visit func(isBeforeCompaction bool) error
 }
 
 // Apply implements group.StateMachine.
 func (s visitedStore) Apply(entries []group.Entry, pos group.Position) error {
 	for _, part := range splitAtCompactions(entries) {
+		if len(part) > 0 && len(part[0].Commands) > 0 && command.MayCompact(part[0].Commands[0]) {
+			if err := s.visit(true); err != nil {
+				return err
+			}
+		}
 		if err := s.boundedStore.Apply(part, pos); err != nil {
 			return err
 		}
-		if err := s.visit(); err != nil {
+		if err := s.visit(false); err != nil {
 			return err
 		}
 	}
