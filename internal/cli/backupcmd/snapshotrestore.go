@@ -246,8 +246,8 @@ func reviewImportFence(
 	if f.Archive == nil {
 		return lastWrite, nil
 	}
-	catalog, err := archive.Load(run.Cmd.Context(), f.Archive)
-	if err != nil {
+	catalog, err := f.LoadArchive(run.Cmd.Context(), plan)
+	if catalog == nil {
 		return lastWrite, err
 	}
 	isOwn := func(h *archive.History) bool { return h.Group == fmt.Sprintf("%x", l.Cluster) }

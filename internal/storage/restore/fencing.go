@@ -79,16 +79,27 @@ func (f *Fencing) describe() (fences []string) {
 	return fences
 }
 
+// LoadArchive returns the catalog of f.Archive. If that is unreadable and f.AllowUnfenced is set,
+// it returns nil, adds a warning to the plan, and gives up the archive's fence.
+func (f *Fencing) LoadArchive(ctx context.Context, p *Plan) (*archive.Catalog, error) {
+	c, err := archive.Load(ctx, f.Archive)
+	if err == nil || ctx.Err() != nil {
+		return c, err
+	}
+	return nil, f.archiveFailed(p, err)
+}
+
 // checkRevision rejects a next revision that the former cluster has reached, because a fence in the
 // archive stops only writers with a lower one. highest is Job.Archived.
-func (f *Fencing) checkRevision(ctx context.Context, s *Store, highest int64) error {
+func (f *Fencing) checkRevision(ctx context.Context, p *Plan, highest int64) error {
 	if f == nil || f.Archive == nil {
 		return nil
 	}
-	c, err := archive.Load(ctx, f.Archive)
-	if err != nil {
+	c, err := f.LoadArchive(ctx, p)
+	if c == nil {
 		return err
 	}
+	s := p.Stores[0]
 	highest = max(highest, new(Archive).locate(c).Highest.Revision)
 	if s.NextRevision > highest {
 		return nil
@@ -111,16 +122,18 @@ func (f *Fencing) fenceWitnesses(ctx context.Context, p *Plan) error {
 	for _, w := range f.Witnesses {
 		err := witnessctl.Fence(ctx, f.Provider, w.Cluster, witnessctl.Setting(*w.Setting),
 			f.WitnessPath, f.By)
+		mayVote := err != nil && !isOnlyFenced(err)
 		switch {
 		case f.Exclusive && errors.Is(err, witnessctl.ErrFenced):
 			return err
-		case err != nil && !f.AllowUnfenced && !isOnlyFenced(err):
+		case mayVote && !f.AllowUnfenced:
 			return fmt.Errorf("%s. %s", textutil.OneLine(err.Error()), UnfencedRemedy)
 		case err != nil:
 			p.Warn("%s", textutil.OneLine(err.Error()))
 			p.dropFence(w.describe())
 		}
-		fenced, failed = fenced || w.Setting.ID != 0, failed || err != nil
+		fenced = fenced || w.Setting.ID != 0
+		failed = failed || mayVote
 	}
 	f.WitnessFenced = fenced && !failed
 	return nil
@@ -150,12 +163,18 @@ func (f *Fencing) fenceArchive(ctx context.Context, p *Plan) error {
 	if err == nil {
 		return nil
 	}
+	return f.archiveFailed(p, err)
+}
+
+// archiveFailed returns the error for an archive that cannot be fenced, unless that is allowed.
+func (f *Fencing) archiveFailed(p *Plan, err error) error {
 	failure := fmt.Sprintf("failed to fence the archive (%s)", textutil.OneLine(err.Error()))
 	if !f.AllowUnfenced {
 		return fmt.Errorf("%s. %s", failure, UnfencedRemedy)
 	}
 	p.Warn("%s: keep the former members down", failure)
 	p.dropFence(f.describeArchive())
+	f.Archive = nil // a later attempt could succeed without the checks that were skipped
 	return nil
 }
 

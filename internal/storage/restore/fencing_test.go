@@ -53,8 +53,8 @@ func TestWitnessDecidesBetweenRecoveries(t *testing.T) {
 			if !errors.Is(err, c.want) {
 				t.Errorf("%s: got %v, want %v", c.name, err, c.want)
 			}
-			if c.By == 1 && !c.WitnessFenced {
-				t.Errorf("%s has not fenced the witness", c.name)
+			if c.WitnessFenced != (c.want == nil) {
+				t.Errorf("%s reports the witness as fenced: %t", c.name, c.WitnessFenced)
 			}
 			if c.Witnesses[1].Setting.ID != 0 {
 				t.Errorf("%s lists the witness twice", c.name)
@@ -107,6 +107,36 @@ func TestFailedArchiveFenceStopsTheRestore(t *testing.T) {
 			err := m.Create(t.Context(), j)
 			if (err == nil) != allowed || (allowed && !hasOnly(j.Plan.Warnings, "read-only")) {
 				t.Errorf("allowed: %t, warnings %q, %v", allowed, j.Plan.Warnings, err)
+			}
+		}
+	})
+}
+
+// unreadable is an archive that cannot be listed.
+type unreadable struct{ archive.Store }
+
+func (unreadable) List(context.Context, string, string, func(archive.Object) error) error {
+	return errors.New("unreachable")
+}
+
+func TestUnreadableArchiveMayBeLeftUnfenced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		from, m := newArchive(t), bootstrap(t)
+		m.record(from, "old", twoPuts)
+		m.DataDir = "new"
+		for _, allowed := range []bool{false, true} {
+			j := &Job{
+				Plan: NewPlan(), Source: &Archive{Store: from},
+				Revisions: Revisions{Exact: true, Bump: 1},
+				Fencing:   &Fencing{Archive: unreadable{from}, AllowUnfenced: allowed},
+			}
+			err := m.Create(t.Context(), j)
+			if !allowed && (err == nil || !strings.Contains(err.Error(), "--allow-unfenced")) {
+				t.Errorf("by default: got %v", err)
+			}
+			isReported := hasOnly(j.Plan.Warnings, "unreachable") && len(j.Plan.Fences) == 0
+			if allowed && (err != nil || !isReported) {
+				t.Errorf("if allowed: plan %+v, %v", j.Plan, err)
 			}
 		}
 	})

@@ -154,7 +154,7 @@ func (j *Job) load(ctx context.Context, opts store.Options) (*Loaded, error) {
 		return nil, err
 	}
 	if err = j.assess(l, later); err == nil && j.Revisions.Exact {
-		err = j.Fencing.checkRevision(ctx, j.Plan.Stores[0], j.Archived)
+		err = j.Fencing.checkRevision(ctx, j.Plan, j.Archived)
 	}
 	if err == nil && j.Review != nil {
 		err = j.Review(l)
