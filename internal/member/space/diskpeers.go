@@ -130,23 +130,28 @@ func (s *sampler) clusterGrants(own disk.Headroom) (quorumBytes, leaderBytes int
 	if !isLeaderShort {
 		leaderBytes = disk.Unlimited
 	}
-	isUp := func(id group.MemberID) bool { return id == self.ID() || self.Connected(id) }
+	isUp := func(id group.MemberID) bool {
+		if id.IsWitness() {
+			// A member checks only the new witness of a replacement. The other one counts as down.
+			witness, _ := self.Replica().Witness()
+			return witness.ID == id && witness.Health == replica.WitnessHealthy
+		}
+		return id == self.ID() || self.Connected(id)
+	}
 	return quorumGrant(self.MemberTable().Config, grants, isUp), leaderBytes
 }
 
 // quorumGrant returns the largest grant that a quorum of the reachable voters can store. grants has
-// the members that are short of space. A witness needs no space.
+// the members that are short of space. A witness needs no space, but must be reachable too.
 func quorumGrant(
 	config group.Configuration, grants map[group.MemberID]int64, isUp func(group.MemberID) bool,
 ) int64 {
-	var short []group.MemberID
-	holders := []group.MemberID{config.Witness}
-	if config.WitnessOutgoing != config.Witness {
-		holders = append(holders, config.WitnessOutgoing)
-	}
-	for _, id := range slices.Concat(config.Voters, config.VotersOutgoing) {
+	var holders, short []group.MemberID
+	witnesses := []group.MemberID{config.Witness, config.WitnessOutgoing}
+	for _, id := range slices.Concat(config.Voters, config.VotersOutgoing, witnesses) {
 		_, isShort := grants[id]
 		switch {
+		case id == 0: // there is no such witness
 		case !isUp(id) || slices.Contains(holders, id) || slices.Contains(short, id):
 		case isShort:
 			short = append(short, id)

@@ -43,4 +43,8 @@ func TestWitnessStandsInForOneFullDisk(t *testing.T) {
 	if got := quorumGrant(config, map[group.MemberID]int64{1: 0, 2: 0}, isUp); got != 0 {
 		t.Errorf("two full disks allow %d", got)
 	}
+	isUp = func(id group.MemberID) bool { return id != config.Witness }
+	if got := quorumGrant(config, map[group.MemberID]int64{2: 5}, isUp); got != 5 {
+		t.Errorf("a short disk beside an unreachable witness allows %d", got)
+	}
 }
