@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -373,12 +372,16 @@ func (w *recording) start(ctx context.Context) error {
 // due.
 func (w *recording) step(ctx context.Context) error {
 	now := w.sample()
-	if w.next <= now.Index || w.due(now) { // in an idle group, checkEnd ends the run
+	// In an idle group, checkEnd ends the run.
+	if w.next <= now.Index || w.due(now) || w.isMergeOverdue() {
 		if err := w.checkLocation(ctx); err != nil {
 			return err
 		}
 	}
 	w.sendBase(ctx, now)
+	if err := w.mergeIfOverdue(ctx); err != nil {
+		return err
+	}
 	wrote := false
 	w.stepBytes = 0
 	for w.next <= now.Index && ctx.Err() == nil {
@@ -425,7 +428,7 @@ func (w *recording) checkLocation(ctx context.Context) error {
 	if err := w.cfg.CheckStore(); err != nil {
 		return fmt.Errorf("%w: %w", errOver, err) // another archive may take this one's place
 	}
-	if !filepath.IsAbs(w.to.String()) {
+	if _, isDir := localDir(w.to); !isDir {
 		return nil
 	}
 	return w.checkEnd(ctx, name{kind: kindEnd, run: w.run})

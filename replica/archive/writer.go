@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -24,6 +25,11 @@ const (
 	partBytes = 4 << 20
 	// mergeCount is the number of small log objects that triggers a merge.
 	mergeCount = 60
+	// The small log objects of a burst of writes would wait for that count indefinitely. From
+	// maxHeldBytes, they are merged after idleMergeDelay without a write, or at maxMergeDelay.
+	maxHeldBytes   = 64 << 10
+	idleMergeDelay = 10 * time.Second
+	maxMergeDelay  = 2 * time.Minute
 )
 
 // errReadBack is returned when an object read back after a write has different content.
@@ -81,6 +87,8 @@ type writer struct {
 	body   []byte      // concatenated bodies of small, for merging
 	small  []name
 	marked Mark // last mark written
+	// firstSmallAt and lastSmallAt are the times at which those of small were written.
+	firstSmallAt, lastSmallAt time.Time
 	// merged receives the small logs that a merged log has replaced, for runRemover.
 	merged chan []name
 }
@@ -125,10 +133,34 @@ func (w *writer) write(ctx context.Context, entries []*raftpb.Entry, marks []Mar
 	if !isSmall {
 		return nil
 	}
+	w.lastSmallAt = time.Now()
+	if len(w.small) == 0 {
+		w.firstSmallAt = w.lastSmallAt
+	}
 	w.body, w.small = append(w.body, body...), append(w.small, n)
 	if fits := w.budget.addMergeBytes(len(body)); !fits || len(w.small) == mergeCount {
 		w.merge(ctx, d)
 	}
+	return nil
+}
+
+// isMergeOverdue reports whether memory is held for small log objects that too few have followed.
+func (w *writer) isMergeOverdue() bool {
+	isIdle := time.Since(w.lastSmallAt) >= idleMergeDelay
+	return len(w.body) > maxHeldBytes && (isIdle || time.Since(w.firstSmallAt) >= maxMergeDelay)
+}
+
+// mergeIfOverdue frees that memory.
+func (w *writer) mergeIfOverdue(ctx context.Context) error {
+	if !w.isMergeOverdue() {
+		return nil
+	}
+	d, err := w.budget.acquire(ctx)
+	if err != nil {
+		return err
+	}
+	defer w.budget.release(d)
+	w.merge(ctx, d)
 	return nil
 }
 
@@ -198,6 +230,7 @@ func writeBase(
 	p := &partWriter{
 		ctx: ctx, to: to, budget: budget, name: name{kind: kindPart, run: run, mark: at},
 	}
+	defer p.release()
 	term := uint64(view.Position().Term) // complete may close the view
 	n, err := view.WriteTo(p)
 	if err == nil {
@@ -243,17 +276,25 @@ type partWriter struct {
 	budget *Budget
 	name   name // name of the last part written
 
-	buf       []byte
+	// buffer holds the incomplete part in its records, or is nil. The part counts toward the
+	// budget, because all groups of a process may write their base snapshots at once.
+	buffer    *objectBuffer
 	sizeBytes int64
 }
 
 var _ io.Writer = (*partWriter)(nil)
 
-func (p *partWriter) Write(b []byte) (int, error) {
+func (p *partWriter) Write(b []byte) (_ int, err error) {
 	for left := b; len(left) > 0; {
-		n := min(len(left), partBytes-len(p.buf))
-		p.buf, left = append(p.buf, left[:n]...), left[n:]
-		if len(p.buf) == partBytes {
+		if p.buffer == nil {
+			if p.buffer, err = p.budget.acquire(p.ctx); err != nil {
+				return 0, err
+			}
+		}
+		part := &p.buffer.records
+		n := min(len(left), partBytes-len(*part))
+		*part, left = append(*part, left[:n]...), left[n:]
+		if len(*part) == partBytes {
 			if err := p.flush(); err != nil {
 				return 0, err
 			}
@@ -263,37 +304,42 @@ func (p *partWriter) Write(b []byte) (int, error) {
 }
 
 func (p *partWriter) flush() error {
-	if len(p.buf) == 0 {
+	d := p.buffer
+	if d == nil {
 		return nil
 	}
-	d, err := p.budget.acquire(p.ctx)
-	if err != nil {
+	defer p.release()
+	p.name.part++
+	data := encodeObjectInto(d.encoded, p.name, d.records)
+	d.encoded.keep(data)
+	if err := checkSharedSpace(p.ctx, p.to, int64(len(data)), p.sizeBytes); err != nil {
 		return err
 	}
-	defer p.budget.release(d)
-	p.name.part++
-	data := encodeObjectInto(d.encoded, p.name, p.buf)
-	d.encoded.keep(data)
-	if dir, ok := localDir(p.to); ok {
-		if err := disk.CheckSharedSpace(p.ctx, dir, int64(len(data)), p.sizeBytes); err != nil {
-			return err
-		}
-	}
 	p.sizeBytes += int64(len(data))
-	p.buf = p.buf[:0]
 	return withRetries(p.ctx, func() error { return put(p.ctx, p.to, p.name, data) })
 }
 
-// localDir returns the directory that contains a store, if it is one.
-func localDir(s Store) (path string, ok bool) {
-	switch s := s.(type) {
-	case *Directory:
-		return s.path, true
-	case below:
-		return localDir(s.store)
+// release returns the buffer, if there is one.
+func (p *partWriter) release() {
+	if p.buffer != nil {
+		p.buffer.records.keep(p.buffer.records)
+		p.budget.release(p.buffer)
+		p.buffer = nil
 	}
-	return "", false
 }
+
+// checkSharedSpace is disk.CheckSharedSpace for a store that may be a directory.
+func checkSharedSpace(ctx context.Context, to Store, moreBytes, writtenBytes int64) error {
+	dir, ok := localDir(to)
+	if !ok {
+		return nil
+	}
+	return disk.CheckSharedSpace(ctx, dir, moreBytes, writtenBytes)
+}
+
+// localDir returns the directory of a store, if it is one. The location identifies that through any
+// wrapper, such as encryption, whereas the store's type does not.
+func localDir(s Store) (path string, ok bool) { return s.String(), filepath.IsAbs(s.String()) }
 
 // rounded truncates t to milliseconds, the precision of marks and object names.
 func rounded(t time.Time) time.Time { return t.UTC().Truncate(time.Millisecond) }
