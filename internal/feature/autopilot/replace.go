@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -27,7 +28,7 @@ const (
 	// MaxKept limits the sets of kept files in one data directory. Only an operator deletes them.
 	MaxKept = 8
 	// spareBytes is the free space that a new member needs in addition to the database.
-	spareBytes = 128 << 20
+	spareBytes = disk.MaxReserveBytes
 )
 
 // Reasons for which a member is not replaced. They are wrapped with details and a remedy.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -20,7 +21,7 @@ const (
 	// MinQuotaBytes is the lowest automatic quota.
 	MinQuotaBytes = 16 << 20
 	// reserveBytes is the free space at which a disk counts as full.
-	reserveBytes = 64 << 20
+	reserveBytes = disk.MinUnslowedBytes
 	// quotaStepPercent is the smallest change of the automatic quota.
 	quotaStepPercent = 10
 	// compactPercent of the quota is the size from which old history is compacted.

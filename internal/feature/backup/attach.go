@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/handshake"
@@ -13,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/supervisor"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -75,7 +78,7 @@ func newArchiver(a *member.Assembly, home, scratch string) *Archiver {
 			Leadership: func() core.Status { return a.Local.Leadership() }, // no engine yet
 		},
 		Scratch: store.Options{
-			FS: c.FS, Dir: scratch, Deterministic: c.Store.Deterministic, Logger: c.Logger,
+			FS: jobFS(a), Dir: scratch, Deterministic: c.Store.Deterministic, Logger: c.Logger,
 			ValueCacheBytes: 1, BlockCacheBytes: scratchCacheBytes,
 			MemTableBytes: scratchCacheBytes, WriteBufferBytes: 2 * scratchCacheBytes,
 			// A restore test runs beside the member's own index.
@@ -86,6 +89,17 @@ func newArchiver(a *member.Assembly, home, scratch string) *Archiver {
 		Recorder: archive.New(to), member: a, cfg: cfg, log: to.Logger, disks: own,
 		walking: make(chan struct{}, 1),
 	}
+}
+
+// jobFS returns the file system of the jobs of the backup, none of which may slow a write.
+func jobFS(a *member.Assembly) vfs.FS {
+	return disk.BesideWrites(a.Config.FS, func() int64 {
+		// The reserve of another member on this disk depends on that member's database.
+		if a.Config.SharesMachine || a.Store.Catalog().Version > 0 {
+			return disk.Unlimited
+		}
+		return a.Store.PhysicalBytes()
+	})
 }
 
 func memberNames(a *member.Assembly) (names []string) {

@@ -186,7 +186,8 @@ func (c *creation) importSnapshot(ctx context.Context, cfg member.Config, path s
 	}
 	// The upload and the imported database exist at the same time.
 	sizeBytes := 2 * min(req.SnapshotBytes, math.MaxInt64/4)
-	if err := disk.CheckSpace(cfg.FS, c.files.dir, sizeBytes, 0); err != nil {
+	fs := disk.BesideWrites(cfg.FS, func() int64 { return disk.Unlimited })
+	if err := disk.CheckSpace(fs, c.files.dir, sizeBytes, 0); err != nil {
 		return rejected("machine %s cannot import the snapshot: %v: use another endpoint, or "+
 			"free up disk space", c.name, err)
 	}

@@ -31,8 +31,10 @@ const (
 const (
 	// maxJoins limits the members of a machine that catch up at the same time.
 	maxJoins = 4
-	// archiveObjects is how many objects all archives of a machine may write at the same time.
-	archiveObjects = 8
+	// All archives of a machine may write one object at a time for each budgetPerArchiveObject of
+	// its memory budget, within these limits.
+	minArchiveObjects, maxArchiveObjects = 2, 8
+	budgetPerArchiveObject               = 64 << 20
 )
 
 // resources holds what the members of a machine share.
@@ -46,9 +48,13 @@ type resources struct {
 }
 
 func newResources(root *member.Config, machines *roster) *resources {
+	objects := int64(maxArchiveObjects)
+	if budget := root.MemoryLimits().TotalBytes; budget > 0 {
+		objects = min(max(budget/budgetPerArchiveObject, minArchiveObjects), objects)
+	}
 	return &resources{
 		root: root, roster: machines, port: transport.NewSharedPort(),
-		archives: archive.NewBudget(archiveObjects), joins: make(chan struct{}, maxJoins),
+		archives: archive.NewBudget(int(objects)), joins: make(chan struct{}, maxJoins),
 	}
 }
 
@@ -79,7 +85,7 @@ func (r *resources) memberConfig(e *Entry, dir string) member.Config {
 		AdvertiseClientURLs: atPort(root.AdvertiseClientURLs, e.Port),
 
 		Tuning: root.Tuning, Limits: root.Limits, Controller: root.Controller,
-		Store: store.Options{MemTableBytes: memTableBytes},
+		Store: store.Options{MemTableBytes: memTableBytes, FlushesRarely: true},
 	}
 	limitLog(&cfg.Limits, r.spaceOf(e).QuotaBytes)
 	// A token that is signed with the root's key would be valid in every cluster.

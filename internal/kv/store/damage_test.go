@@ -350,6 +350,27 @@ func TestQuietStoreIsFlushed(t *testing.T) {
 	})
 }
 
+func TestOneOfManyQuietStoresIsRarelyFlushed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		opts := tolerantOptions(vfs.NewMem())
+		opts.FlushesRarely = true
+		s := mustCreate(t, opts)
+		defer mustClose(t, s)
+		s.running.Go(s.upkeep.run)
+		for range 60 {
+			mustApply(t, s, put("key", "value"))
+			time.Sleep(2 * quietTime)
+		}
+		if n := s.current.monitor.stall.flushes.Load(); n > 5 {
+			t.Errorf("60 writes have caused %d flushes", n)
+		}
+		time.Sleep(time.Hour)
+		if s.DurableIndex() != s.Position().Index {
+			t.Error("the last write is still only in the Raft log")
+		}
+	})
+}
+
 // failOn makes each operation fail whose path has the given suffix.
 func failOn(fs *simdisk.FS, suffix string, err error) {
 	fs.SetHook(func(op simdisk.Op) error {

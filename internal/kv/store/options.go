@@ -33,6 +33,9 @@ type Options struct {
 	// OpenTables is the approximate limit on the number of open database files. 0 selects Pebble's
 	// default.
 	OpenTables int
+	// FlushesRarely is set for one of many stores in a process. A store with few writes then adds
+	// fewer tables, and keeps its latest writes only in the Raft log for longer.
+	FlushesRarely bool
 	// FileCache, if set, holds the open files of several databases, and replaces OpenTables.
 	FileCache *pebbledb.FileCache
 	// ValueCacheBytes is the size of the value cache; see mvcc.Options.

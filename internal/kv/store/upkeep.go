@@ -110,6 +110,7 @@ func (u *upkeep) copyMetadataAtClose() {
 // flushInterval returns the minimum time between two calls of flushQuietStore. Each adds a
 // small table that only a compaction of the history removes. The interval in seconds is the square
 // of the number of small tables beyond the free ones, which limits them to about 500 in a year.
+// With Options.FlushesRarely, none is free and the unit is a minute, which leaves about 120.
 func (u *upkeep) flushInterval() time.Duration {
 	g, err := u.db.acquireDatabase()
 	if err != nil {
@@ -117,6 +118,9 @@ func (u *upkeep) flushInterval() time.Duration {
 	}
 	defer u.db.release(g)
 	_, small := countTables(g)
+	if u.db.opts.FlushesRarely {
+		return time.Duration(small*small) * time.Minute
+	}
 	excess := max(small-freeSmallTables, 0)
 	return time.Duration(excess*excess) * time.Second
 }

@@ -74,7 +74,10 @@ func (s Store) finding(m Member, o Observation) Finding {
 	r = s.rewordForPartition(r, m)
 	// A member without space stores no entries, although its disk and its network work.
 	isFull := func(m Member) bool { return m.observes(WritesRejected) && !m.observes(DiskStalled) }
-	if (o.Code == ReadFailed && isFull(m)) || (o.Code == WritesStalled && s.any(isFull)) {
+	// Deleting keys is a write too. It needs the rest of the disk, and a working audit log.
+	cannotDelete := r.remedy == spaceRemedy && (m.observes(DiskFull) || m.observes(AuditRejecting))
+	isSymptom := (o.Code == ReadFailed && isFull(m)) || (o.Code == WritesStalled && s.any(isFull))
+	if cannotDelete || isSymptom {
 		r.remedy, r.command = "free up or add disk space", ""
 	}
 	if o.Cause == CauseCertificate { // so it is running

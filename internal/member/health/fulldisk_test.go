@@ -15,3 +15,13 @@ func TestSymptomsOfAFullDiskRecommendFreeingSpace(t *testing.T) {
 		}
 	}
 }
+
+func TestDeletingKeysIsAdvisedOnlyIfItCanWork(t *testing.T) {
+	for other, works := range map[Code]bool{DiskLow: true, DiskFull: false, AuditRejecting: false} {
+		m := Member{ID: "a", Name: "a", Observed: one(other, "")}
+		f := Store{Members: []Member{m}}.finding(m, Observation{Code: WritesRejected})
+		if strings.Contains(f.Remedy, "delete keys") != works {
+			t.Errorf("with %s: %q", other, f.Remedy)
+		}
+	}
+}

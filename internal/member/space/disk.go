@@ -81,6 +81,8 @@ type Disk struct {
 type sample struct {
 	at  time.Time
 	own disk.Headroom
+	// hasFailed is set if own has no free space because a write has failed, whatever was measured.
+	hasFailed bool
 	// quorumGrantBytes is what a quorum of the voters can store, or disk.Unlimited if no
 	// voter of that quorum is short of space.
 	quorumGrantBytes int64
@@ -214,7 +216,8 @@ func (d *Disk) DelaysWrites() bool {
 
 // Observe reports whether the member's own disk limits its writes.
 func (d *Disk) Observe() []health.Observation {
-	own := d.recentSample().own
+	now := d.recentSample()
+	own := now.own
 	if !own.IsShort() {
 		return nil
 	}
@@ -224,6 +227,9 @@ func (d *Disk) Observe() []health.Observation {
 	}
 	detail := fmt.Sprintf("%s is free, and the reserve is %s", terminal.Size(own.FreeBytes),
 		terminal.Size(own.ReserveBytes()))
+	if now.hasFailed {
+		detail = "a write has failed for lack of space, inodes or the user's disk quota"
+	}
 	return []health.Observation{{Code: code, Detail: detail}}
 }
 

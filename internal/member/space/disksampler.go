@@ -67,12 +67,13 @@ func (s *sampler) awaitWrite(ctx context.Context) {
 func (s *sampler) step() {
 	// The count is read first, so that the measurement includes all of these writes.
 	releasedBytes := s.releasedBytes.Load()
-	state, log := s.measure()
+	hasFailed := s.hasFailedRecently()
+	state, log := s.measure(hasFailed)
 	if state.NeedsReclaim() {
 		wait.Signal(s.reclaimDue)
 	}
 	last := s.latest.Load()
-	next := &sample{at: time.Now(), own: state, replaced: make(chan struct{})}
+	next := &sample{at: time.Now(), own: state, hasFailed: hasFailed, replaced: make(chan struct{})}
 	if log.GrantBytes() < state.GrantBytes() {
 		next.own = log
 	}
@@ -99,10 +100,10 @@ func (s *sampler) step() {
 }
 
 // measure returns the disks of the database and of the Raft log, which are often the same.
-func (s *sampler) measure() (state, log disk.Headroom) {
+func (s *sampler) measure(hasFailed bool) (state, log disk.Headroom) {
 	state, log = s.measureDir(s.cfg.StateDir), s.measureDir(s.cfg.LogDir)
 	isSameDisk := disk.IsSameDisk(state.FreeBytes, log.FreeBytes)
-	if s.hasFailedRecently() {
+	if hasFailed {
 		state.FreeBytes = 0
 	}
 	if state.IsHalfFree() {
@@ -121,11 +122,7 @@ func (s *sampler) measureDir(dir string) disk.Headroom {
 	if err != nil {
 		return unknownDisk
 	}
-	const maxBytes = disk.Unlimited / 4 // some network file systems report 8 EiB
-	return disk.Headroom{
-		FreeBytes: int64(min(usage.AvailBytes, maxBytes)),
-		UsedBytes: int64(min(usage.UsedBytes, maxBytes)),
-	}
+	return disk.HeadroomOf(usage)
 }
 
 // limitAppends keeps the leader's entries from filling the disk. A follower whose disk is smaller

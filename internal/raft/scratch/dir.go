@@ -27,7 +27,7 @@ func (d Dir) Ready(ctx context.Context) error {
 }
 
 // Use calls test with a file system for the directory, and removes the directory afterward. A disk
-// failure cancels the context of test, and is returned.
+// failure, or the member's need for the space, cancels the context of test, and is returned.
 func (d Dir) Use(ctx context.Context, test func(context.Context, *FS) error) error {
 	if err := d.FS.RemoveAll(d.Path); err != nil {
 		return err
@@ -38,9 +38,12 @@ func (d Dir) Use(ctx context.Context, test func(context.Context, *FS) error) err
 	}
 	ctx, failed := context.WithCancelCause(ctx)
 	defer failed(nil)
-	err = test(ctx, &FS{
+	fs := &FS{
 		FS: d.FS, dir: d.Path, failed: failed, overflow: vfs.NewMem(), estimateBytes: estimateBytes,
-	})
+	}
+	stopWatching := fs.watchReserve(ctx)
+	err = test(ctx, fs)
+	stopWatching()
 	// After a cancellation, any other error is a consequence.
 	return errors.Join(cmp.Or(context.Cause(ctx), err), d.FS.RemoveAll(d.Path))
 }

@@ -1,18 +1,25 @@
 package scratch
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
-// spaceCheckBytes is the number of bytes written between checks of free space.
-const spaceCheckBytes = 1 << 20
+// The free space is checked after this many written bytes, and at this interval.
+const (
+	spaceCheckBytes    = 1 << 20
+	spaceCheckInterval = 250 * time.Millisecond
+)
 
 // FS is the file system of a restore test. Pebble terminates the process on a write error,
 // which is unacceptable for a test. After the first failure, FS therefore aborts the test and
@@ -137,6 +144,22 @@ func (s *FS) checkSpace(bytes int) {
 	}
 	s.left.Store(spaceCheckBytes)
 	s.CheckReserve()
+}
+
+// watchReserve calls CheckReserve until ctx is done or stop is called. A test that only reads still
+// holds its files, while the member's own writes take the free space.
+func (s *FS) watchReserve(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() {
+		for wait.For(ctx, spaceCheckInterval) {
+			s.CheckReserve()
+		}
+	})
+	return func() {
+		cancel()
+		running.Wait()
+	}
 }
 
 // CheckReserve fails the test if it has reached the disk space that is reserved for the member.

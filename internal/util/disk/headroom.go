@@ -1,6 +1,10 @@
 package disk
 
-import "math"
+import (
+	"math"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
 
 // Unlimited is the value of a limit that does not apply.
 const Unlimited = math.MaxInt64
@@ -10,6 +14,8 @@ const (
 	// it is for a merge of the database's files, without which deleted data would keep its space.
 	minWriteReserveBytes = 32 << 20
 	maxWriteReserveBytes = 256 << 20
+	// MinUnslowedBytes is the free space below which even a small database has its writes slowed.
+	MinUnslowedBytes = 2 * minWriteReserveBytes
 	// Between two measurements, writes may take 1/fastShare of the space above the reserve, because
 	// each is stored in the Raft log and in a table. Slowed writes may take 1/slowShare.
 	fastShare = 4
@@ -20,7 +26,8 @@ const (
 // the reserve, the member takes these steps:
 //
 //	3     it frees the space of compacted revisions at once
-//	2.5   it shortens the Raft log, even if an archive that has stalled gets a gap
+//	2.5   it shortens the Raft log, even if an archive that has stalled gets a gap, and
+//	      stops the jobs that it can do without; see BesideWrites
 //	2     it slows writes
 //	1     it rejects writes
 //
@@ -30,6 +37,15 @@ type Headroom struct {
 	FreeBytes, UsedBytes int64
 	// DatabaseBytes is the part of UsedBytes that the member's database takes.
 	DatabaseBytes int64
+}
+
+// HeadroomOf returns the Headroom of a disk, without its DatabaseBytes.
+func HeadroomOf(usage vfs.DiskUsage) Headroom {
+	const maxBytes = Unlimited / 4 // some network file systems report 8 EiB
+	return Headroom{
+		FreeBytes: int64(min(usage.AvailBytes, maxBytes)),
+		UsedBytes: int64(min(usage.UsedBytes, maxBytes)),
+	}
 }
 
 // IsHalfFree reports whether no step is due, whatever the value of DatabaseBytes.
@@ -51,8 +67,11 @@ func (h Headroom) NeedsReclaim() bool {
 
 // LogLimitBytes returns the size to which a Raft log of logBytes may grow, or must shrink.
 func (h Headroom) LogLimitBytes(logBytes int64) int64 {
-	return max(logBytes+h.FreeBytes-min(h.ReserveBytes()*5/2, h.sizeBytes()/2), 0)
+	return max(logBytes+h.FreeBytes-h.unimpairedBytes(), 0)
 }
+
+// unimpairedBytes returns the free space above which neither writes nor the Raft log are limited.
+func (h Headroom) unimpairedBytes() int64 { return min(h.ReserveBytes()*5/2, h.sizeBytes()/2) }
 
 // IsShort reports whether writes are slowed or rejected.
 func (h Headroom) IsShort() bool { return h.IsFull() || h.FreeBytes < 2*h.ReserveBytes() }

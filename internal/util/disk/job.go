@@ -29,6 +29,7 @@ func CheckSpace(fs vfs.FS, dir string, moreBytes, writtenBytes int64) error {
 		return nil //nolint:nilerr // see above
 	}
 	reserveBytes := min(max(writtenBytes+moreBytes, MinReserveBytes), MaxReserveBytes)
+	reserveBytes = max(reserveBytes, keptForWrites(fs, usage))
 	if requiredBytes := moreBytes + reserveBytes; usage.AvailBytes < uint64(requiredBytes) {
 		return fmt.Errorf("%w in %s: %d bytes required, %d available", ErrInsufficient, dir,
 			requiredBytes, usage.AvailBytes)

@@ -41,6 +41,35 @@ func TestJobIsDeniedOnlyBelowItsRequirement(t *testing.T) {
 	}
 }
 
+// Unwrap implements vfs.FS.
+func (disks) Unwrap() vfs.FS { return nil }
+
+func TestOptionalJobStopsBeforeWritesAreSlowed(t *testing.T) {
+	for _, sizeBytes := range []int64{16 << 20, 200 << 20, 1400 << 20, 1 << 40} {
+		for _, databaseBytes := range []int64{0, sizeBytes / 4} {
+			h := Headroom{FreeBytes: sizeBytes * 3 / 4, UsedBytes: sizeBytes / 4}
+			h.DatabaseBytes = databaseBytes
+			usage := map[string]vfs.DiskUsage{}
+			fs := BesideWrites(disks{usage: usage}, func() int64 { return databaseBytes })
+			fs = AwaitingSpace(fs, nil) // any wrapper
+			for {
+				usage["data"] = vfs.DiskUsage{
+					AvailBytes: uint64(h.FreeBytes), UsedBytes: uint64(h.UsedBytes),
+					TotalBytes: uint64(sizeBytes),
+				}
+				stepBytes := h.FreeBytes / 64
+				if CheckSpace(fs, "data", stepBytes, 0) != nil || stepBytes == 0 {
+					break
+				}
+				h.FreeBytes, h.UsedBytes = h.FreeBytes-stepBytes, h.UsedBytes+stepBytes
+			}
+			if h.IsShort() || h.FreeBytes > 3*h.ReserveBytes() {
+				t.Errorf("the job stopped at %+v, with a reserve of %d", h, h.ReserveBytes())
+			}
+		}
+	}
+}
+
 func TestJobWithoutAnEstimateTakesHalfOfTheSpace(t *testing.T) {
 	const freeBytes = 8 << 20
 	job := &Job{Check: func(moreBytes, writtenBytes int64) error {
