@@ -14,6 +14,7 @@ type Budget struct {
 	// reachable, so the garbage collector frees those of a past burst of writes.
 	buffers chan weak.Pointer[objectBuffer]
 	tests   chan struct{} // semaphore
+	indexes chan struct{} // semaphore for Recorder.WriteIndex
 	// mergeBytes is the total size of the small log objects that all recorders hold in memory.
 	mergeBytes    atomic.Int64
 	maxMergeBytes int64
@@ -25,8 +26,10 @@ const mergeBytesPerObject = logBytes
 // NewBudget returns a Budget for writing the given number of objects concurrently. Each takes about
 // 10 MiB, or twice the size of the largest entry if that is more.
 func NewBudget(objects int) *Budget {
-	b := &Budget{buffers: make(chan weak.Pointer[objectBuffer], objects),
-		tests: make(chan struct{}, 1), maxMergeBytes: int64(objects) * mergeBytesPerObject}
+	b := &Budget{
+		buffers: make(chan weak.Pointer[objectBuffer], objects), tests: make(chan struct{}, 1),
+		indexes: make(chan struct{}, 1), maxMergeBytes: int64(objects) * mergeBytesPerObject,
+	}
 	for range objects {
 		b.buffers <- weak.Pointer[objectBuffer]{}
 	}

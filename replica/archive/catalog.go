@@ -47,6 +47,8 @@ type History struct {
 	Runs          []uint32
 	Bases         []Base // in ascending index order
 	Logs          []Log  // ordered by first entry; may overlap
+	// Index lists the objects of the application's index, by run and then by name.
+	Index []IndexObject
 	// Until is the latest state in the history.
 	Until Mark
 
@@ -83,6 +85,7 @@ type run struct {
 	bases    []Base
 	complete []bool // for each of bases, whether it is complete
 	logs     []Log
+	index    []IndexObject
 	// missing lists the claim and end objects if they do not exist. broken is the reason why one of
 	// them is unusable.
 	missing []name
@@ -186,6 +189,11 @@ func (c *Catalog) add(o Object) {
 	case kindLog:
 		r.logs = append(r.logs, Log{
 			First: n.first, To: n.mark.Index, Last: n.mark, Run: n.run, SizeBytes: o.SizeBytes,
+		})
+	case kindIndex:
+		r.index = append(r.index, IndexObject{
+			From: n.fromLabel, To: n.mark.Label, Part: n.indexPart, Run: n.run,
+			SizeBytes: o.SizeBytes,
 		})
 	case kindPart, kindManifest:
 		if i := len(r.bases) - 1; i < 0 || r.bases[i].Mark != n.mark {
@@ -372,6 +380,7 @@ func (c *Catalog) addToHistory(r *run, byRun map[uint32]*History) {
 		}
 	}
 	h.Logs = append(h.Logs, r.logs...)
+	h.Index = append(h.Index, r.index...)
 }
 
 // historyWith returns the history that contains a base snapshot, or nil.

@@ -21,7 +21,8 @@
 // Runs that continue one another form a [History]. Besides base snapshots and log objects, each run
 // has a claim object and an end object, which records its progress. A base snapshot consists of
 // parts and a manifest, the object named "whole". Log objects contain marks, which map entries to
-// labels and wall-clock times. docs/internals/formats/archive.md specifies the format.
+// labels and wall-clock times. An application may add an index of its own; see [IndexObject].
+// docs/internals/formats/archive.md specifies the format.
 //
 // # Goroutines
 //

@@ -22,6 +22,7 @@ const (
 	kindTried                 // result of the last restore test
 	kindOwner                 // identifies the writing group of an encrypted run by its name
 	kindRetention             // one member's Config.Retention
+	kindIndex                 // an IndexObject
 )
 
 // Components of object names. Numbers are zero-padded, so that names sort in log order.
@@ -34,6 +35,7 @@ const (
 	manifestName    = "whole"
 	basePrefix      = "base-"
 	logPrefix       = "log-"
+	indexPrefix     = "index-"
 	runPrefix       = "run-"
 	ownerPrefix     = "owner-"
 	retentionPrefix = "retention-"
@@ -53,6 +55,9 @@ type name struct {
 	// owner is the concatenation of the group's fingerprints, see Recorder.fingerprints. For a
 	// retention, it is the fingerprint of the member's name.
 	owner string
+	// fromLabel and indexPart are IndexObject.From and IndexObject.Part. The label of mark is To.
+	fromLabel uint64
+	indexPart string
 }
 
 func runName(run uint32) string { return fmt.Sprintf("%s%08d/", runPrefix, run) }
@@ -75,6 +80,9 @@ func (n name) String() string {
 		return base + manifestName
 	case kindLog:
 		return runName(n.run) + logPrefix + fmt.Sprintf("%020d-", n.first) + n.mark.text()
+	case kindIndex:
+		return runName(n.run) + indexPrefix +
+			fmt.Sprintf("%020d-%020d-%s", n.fromLabel, n.mark.Label, n.indexPart)
 	case kindOwner:
 		return runName(n.run) + ownerPrefix + n.owner
 	case kindRetention:
@@ -110,6 +118,14 @@ func parseName(text string) (name, bool) {
 	case strings.HasPrefix(rest, ownerPrefix):
 		n.kind, n.owner = kindOwner, strings.TrimPrefix(rest, ownerPrefix)
 		if !isHex(n.owner) {
+			return name{}, false
+		}
+	case strings.HasPrefix(rest, indexPrefix):
+		from, rest, _ := strings.Cut(strings.TrimPrefix(rest, indexPrefix), "-")
+		to, part, _ := strings.Cut(rest, "-")
+		n.kind, n.indexPart = kindIndex, part
+		n.fromLabel, n.mark.Label = parseNumber(from, 64), parseNumber(to, 64)
+		if part == "" || strings.Trim(part, "0123456789abcdefghijklmnopqrstuvwxyz") != "" {
 			return name{}, false
 		}
 	case isBase:

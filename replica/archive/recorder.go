@@ -185,6 +185,8 @@ type Recorder struct {
 	repair chan error // from Repair to Record
 	// minBase makes a base snapshot due if the latest one has a lower index.
 	minBase atomic.Uint64
+	// started is the last run that this recorder has begun to write, or 0.
+	started atomic.Uint32
 
 	own   uint32             // this recorder's last run; owned by Record
 	seen  uint32             // the newest run seen; owned by Follow

@@ -254,12 +254,13 @@ func weekOf(t time.Time) [2]int {
 	return [2]int{year, week}
 }
 
-// prunable lists the objects to remove: logs before the retention boundary, base snapshots that are
-// expired or abandoned, and the metadata of runs that have nothing else left. The caller must
-// remove them in reverse order, so that a run's metadata is removed last.
+// prunable lists the objects to remove: logs and index objects before the retention boundary, base
+// snapshots that are expired or abandoned, and the metadata of runs that have nothing else left.
+// The caller must remove them in reverse order, so that a run's metadata is removed last.
 func (c *Catalog) prunable(ctx context.Context, from Store, keep pruned) (out []Object, err error) {
 	left := make(map[uint32]bool)
 	var notes []Object
+	keptLabel := c.labelOf(keep)
 	err = from.List(ctx, runPrefix, "", func(o Object) error {
 		n, ok := parseName(o.Name)
 		if !ok {
@@ -273,6 +274,9 @@ func (c *Catalog) prunable(ctx context.Context, from Store, keep pruned) (out []
 		case kindLog:
 			remove = n.run < keep.Run && !c.follows(keep.Run, n) ||
 				n.run <= keep.Run && n.mark.Index <= keep.Index
+		case kindIndex:
+			remove = n.run < keep.Run && !c.follows(keep.Run, n) ||
+				n.run <= keep.Run && n.mark.Label <= keptLabel
 		default:
 			remove = !keep.keeps(n.run, n.mark.Index) || c.abandoned(n)
 		}
@@ -288,6 +292,16 @@ func (c *Catalog) prunable(ctx context.Context, from Store, keep pruned) (out []
 		return n.run >= keep.Run || left[n.run] || c.runs[n.run].isFence()
 	})
 	return append(notes, out...), err
+}
+
+// labelOf returns the label of the base snapshot from which everything is kept, or 0.
+func (c *Catalog) labelOf(keep pruned) uint64 {
+	for _, b := range c.allBases() {
+		if b.Run == keep.Run && b.Index == keep.Index {
+			return b.Label
+		}
+	}
+	return 0
 }
 
 // follows reports whether the object n belongs to the same history as run.

@@ -78,6 +78,7 @@ func (r *Recorder) recordRun(ctx context.Context) error {
 	if err := w.start(ctx); err != nil {
 		return err
 	}
+	r.started.Store(w.run)
 	w.running, w.stop = context.WithCancelCause(ctx)
 	defer w.finish()
 	w.background.Go(func() { runRemover(w.running, w.to, w.merged) })

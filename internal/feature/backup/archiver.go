@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
+	"github.com/kvorum/kvorum/internal/storage/historyindex"
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
@@ -41,6 +42,7 @@ type Config struct {
 	// directory is used only by restore tests.
 	TryInterval time.Duration
 	Scratch     store.Options
+	Index       historyindex.Limits
 }
 
 // Archiver runs continuous backup on one member. A nil Archiver has no status.
@@ -54,12 +56,18 @@ type Archiver struct {
 	origin atomic.Pointer[archive.Origin]
 	// writing is held by write. A stand-in can become the leader before it has stopped.
 	writing sync.Mutex
-	// walking is a semaphore for Walk.
-	walking chan struct{}
+	// indexReads and replays limit the reads of the past. replaying is held by the current replay.
+	indexReads, replays *clientSlots
+	replaying           chan struct{}
+	// compactedAt is when this member last applied a compaction that can be indexed, or nil.
+	compactedAt atomic.Pointer[time.Time]
 
 	mu sync.Mutex
 	// misplaced is the result of the last check of the location.
 	misplaced string
+	// isWriting is set during write. unindexed is the queue of runIndexer, or nil.
+	isWriting bool
+	unindexed chan unindexed
 }
 
 // Start is the Archiver's supervisor.Component.
@@ -77,6 +85,7 @@ func (a *Archiver) Start(tasks *supervisor.Supervisor) {
 		tasks.GoAfterCutover(func(ctx context.Context) { a.runLocationChecks(ctx, seen) })
 	}
 	tasks.GoAfterCutover(a.Follow)
+	tasks.GoAfterCutover(a.runIndexer)
 	tasks.GoWhileLeader(a.write)
 	tasks.GoAfterCutover(func(ctx context.Context) { a.cfg.Group.runStandIn(ctx, a.write) })
 	tasks.BeforeStop(a.FlushBriefly)
@@ -89,9 +98,21 @@ func (a *Archiver) write(ctx context.Context) {
 	if a.member.Rehearsal() { // a member that joins learns this with its first snapshot
 		return
 	}
+	a.setWriting(true)
+	defer a.setWriting(false)
+	a.RecordAndTest(a.withMemberDir(ctx), a.restoreTests())
+}
+
+func (a *Archiver) setWriting(isWriting bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.isWriting = isWriting
+}
+
+// withMemberDir returns a context in which an archive on the member's disk leaves space for it.
+func (a *Archiver) withMemberDir(ctx context.Context) context.Context {
 	fs := a.cfg.Scratch.FS
-	ctx = disk.WithMemberDir(ctx, fs, fs.PathDir(a.cfg.Scratch.Dir))
-	a.RecordAndTest(ctx, a.restoreTests())
+	return disk.WithMemberDir(ctx, fs, fs.PathDir(a.cfg.Scratch.Dir))
 }
 
 // isFollowing reports whether the member still follows an etcd leader.

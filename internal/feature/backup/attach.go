@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/historyindex"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -41,6 +42,7 @@ func Attach(a *member.Assembly) *Archiver {
 	archiver := newArchiver(a, home, scratch)
 	a.Monitor.Backup = archiver
 	a.Keys.Archive = archiver
+	a.Store.ObserveCompactions(archiver.observeCompaction)
 	a.Disk.PinnedLog = archiver.NeededFrom
 	a.Tasks = append(a.Tasks, archiver.Start)
 	a.Findings = append(a.Findings, archiver.Observe)
@@ -77,6 +79,7 @@ func newArchiver(a *member.Assembly, home, scratch string) *Archiver {
 			Voters:     func(ctx context.Context) map[group.MemberID]bool { return voters(ctx, a) },
 			Leadership: func() core.Status { return a.Local.Leadership() }, // no engine yet
 		},
+		Index: historyindex.LimitsFor(limits.UsableBytes),
 		Scratch: store.Options{
 			FS: jobFS(a), Dir: scratch, Deterministic: c.Store.Deterministic, Logger: c.Logger,
 			ValueCacheBytes: 1, BlockCacheBytes: scratchCacheBytes,
@@ -87,7 +90,8 @@ func newArchiver(a *member.Assembly, home, scratch string) *Archiver {
 	}
 	return &Archiver{
 		Recorder: archive.New(to), member: a, cfg: cfg, log: to.Logger, disks: own,
-		walking: make(chan struct{}, 1),
+		indexReads: newClientSlots(indexReadsPerClient), replays: newClientSlots(1),
+		replaying: make(chan struct{}, 1),
 	}
 }
 

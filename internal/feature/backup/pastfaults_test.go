@@ -225,12 +225,25 @@ func TestUnreadableArchiveIsNoDefiniteAnswer(t *testing.T) {
 	}
 }
 
+// withoutIndex is an archive whose index is unreadable, so that reads of the past replay it.
+type withoutIndex struct{ archive.Store }
+
+func (s withoutIndex) Read(ctx context.Context, name string) ([]byte, error) {
+	if strings.Contains(name, "/index-") {
+		return nil, archive.ErrNotExist
+	}
+	return s.Store.Read(ctx, name)
+}
+
+// Holds lets the index be written.
+func (withoutIndex) Holds(context.Context, string, []byte) (bool, error) { return true, nil }
+
 // TestDiskFailsDuringAReadOfTheArchive fills the disk a little later in each read. A read must fail
 // or be right, and must leave neither files nor a damaged member behind.
 func TestDiskFailsDuringAReadOfTheArchive(t *testing.T) {
 	t.Parallel()
 	fs := &breaking{FS: vfs.NewMem(), dir: walkDir}
-	m, _ := openPast(t, fs, nil)
+	m, _ := openPast(t, fs, func(to archive.Store) archive.Store { return withoutIndex{to} })
 	m.compact(4)
 	for failures := 0; ; failures++ {
 		got, err := m.source().Export(t.Context(), "k", subtree.Moment{Revision: 3}, false)

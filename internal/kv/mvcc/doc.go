@@ -24,7 +24,8 @@
 // Compact only updates metadata: older revisions become unreadable and stop counting toward the
 // logical size. Prune later removes them in small steps. After a restart, Open finds any revisions
 // that have not been pruned. As a result, compaction does not delay writes, and the logical size,
-// which the quota depends on, is the same on every member at the same index.
+// which the quota depends on, is the same on every member at the same index. A caller that needs
+// the compacted revisions keeps them as a Discarded.
 //
 // # Crash safety
 //

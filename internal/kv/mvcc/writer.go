@@ -54,6 +54,9 @@ type Writer struct {
 	// LeaseChanged, if set, is called whenever the lease of a key changes. An ID of 0
 	// means no lease. It must not call the Writer. It may retain key.
 	LeaseChanged func(key string, oldLease, newLease int64)
+	// OnCompaction, if set, is called by Commit if the Writer has compacted. It must not call the
+	// State. It may call keep once, before it returns.
+	OnCompaction func(keep func() *Discarded)
 }
 
 // Begin starts a Writer that adds its records to batch. Readers wait until Commit or Abort.
@@ -90,6 +93,7 @@ func (w *Writer) Commit() error {
 		w.discard()
 		return err
 	}
+	w.reportCompaction()
 	s := w.s
 	clear(s.source.Unwritten)
 	if w.visible != nil {

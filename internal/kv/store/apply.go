@@ -111,6 +111,7 @@ func (s *Store) applyBatch(g *generation, call *applyCall) error {
 	if o, ok := s.observer.(SizeObserver); ok {
 		keys.Resized = o.Resized
 	}
+	s.reportCompactions(g, keys)
 	if recording {
 		s.recordChanges(keys, commands)
 	}

@@ -23,10 +23,11 @@ type Store struct {
 	indexer indexer
 
 	// observer and tokens may be nil. They are set before the first Apply.
-	observer       Observer
-	leaseObserver  lease.Observer
-	memberObserver func(MemberTable)
-	tokens         Tokens
+	observer           Observer
+	compactionObserver func(keep func() *Discarded)
+	leaseObserver      lease.Observer
+	memberObserver     func(MemberTable)
+	tokens             Tokens
 	// reader and decoded are used only by the apply goroutine, and reuse their memory.
 	reader  *command.Reader
 	decoded []decodedCommand

@@ -66,3 +66,6 @@ func (p Principal) id() uint64 {
 	_, _ = fmt.Fprint(h, p.Cluster, p.Embedded, p) // a hash never fails
 	return h.Sum64()
 }
+
+// Client names the application that has sent an admitted request.
+func (t *Ticket) Client() string { return t.principal.client().String() }

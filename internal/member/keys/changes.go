@@ -13,7 +13,6 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/request"
 	"github.com/kvorum/kvorum/internal/member/traffic"
-	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -38,13 +37,14 @@ func (s *Service) Changes(
 		return err
 	}
 	l := &changeLister{req: req, keys: selectionOf(read)}
-	recheck, err := s.beginPast(ctx, read, func() error { return l.locate(ctx, s.Store) })
+	caller, err := s.beginPast(ctx, read, func() error { return l.locate(ctx, s.Store) })
 	if err != nil {
 		return err
 	}
+	l.client = caller.client
 	return s.Requests.Meter(ctx, read, func(metered request.Sender) error {
 		return s.listChanges(ctx, l, func(resp *keyspb.ChangesResponse) error {
-			if err := recheck(); err != nil {
+			if err := caller.recheck(); err != nil {
 				return err
 			}
 			return metered(sizeOfChanges(resp.Changes), func() error { return send(resp) })
@@ -85,8 +85,9 @@ func (s *Service) listChanges(
 
 // changeLister lists the changes of one request, from one store after the other.
 type changeLister struct {
-	req  *keyspb.ChangesRequest
-	keys mvcc.Selection
+	req    *keyspb.ChangesRequest
+	keys   mvcc.Selection
+	client string // as in Walk
 	// next and last are the revisions that remain to be listed. next is 0 while the start is a time
 	// that only the archive can locate. It may then precede the revisions up to untimed.
 	next, last, untimed int64
@@ -164,8 +165,9 @@ func (l *changeLister) listCompacted(
 	progress := func(p *keyspb.ArchiveProgress) *keyspb.ChangesResponse {
 		return &keyspb.ChangesResponse{Progress: p}
 	}
-	err := walkArchive(ctx, a, pointOf(start), progress, send, func(
-		ctx context.Context, step restore.Step, send func(*keyspb.ChangesResponse) error,
+	walk := Walk{Client: l.client, Keys: l.keys, From: pointOf(start)}
+	err := walkArchive(ctx, a, walk, progress, send, func(
+		ctx context.Context, step Step, send func(*keyspb.ChangesResponse) error,
 	) (done bool, err error) {
 		err = l.listStep(ctx, step, start, to, send)
 		return l.isDone() || l.next > to, err
@@ -178,7 +180,7 @@ func (l *changeLister) listCompacted(
 
 // listStep lists the changes up to revision to that a step of the archive has added.
 func (l *changeLister) listStep(
-	ctx context.Context, step restore.Step, start *keyspb.Moment, to int64,
+	ctx context.Context, step Step, start *keyspb.Moment, to int64,
 	send func(*keyspb.ChangesResponse) error,
 ) error {
 	reason := "the archive has a gap, or a restore has skipped them and may have discarded " +
@@ -192,9 +194,9 @@ func (l *changeLister) listStep(
 		return err
 	}
 	if l.next == 0 {
-		revision, err := locateInStep(ctx, step, l.keys, start, to)
+		revision, err := locateInStep(ctx, step.Step, l.keys, start, to)
 		switch {
-		case errors.Is(err, store.ErrCompacted):
+		case errors.Is(err, store.ErrCompacted) && !step.IsIndex:
 			if err := l.skipTo(max(compacted, 1), reason, send); err != nil {
 				return err
 			}
@@ -205,6 +207,9 @@ func (l *changeLister) listStep(
 		}
 	}
 	if l.next <= compacted {
+		if step.IsIndex {
+			return store.ErrCompacted
+		}
 		if err := l.skipTo(compacted, reason, send); err != nil {
 			return err
 		}

@@ -1,12 +1,15 @@
 package keys
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
@@ -16,7 +19,6 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/request"
 	"github.com/kvorum/kvorum/internal/member/traffic"
-	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -42,7 +44,7 @@ func (s *Service) PastRange(
 		return err
 	}
 	millis := req.At.GetUnixMillis()
-	recheck, err := s.beginPast(ctx, read, func() (err error) {
+	caller, err := s.beginPast(ctx, read, func() (err error) {
 		if millis != 0 {
 			read.Revision, err = revisionAt(ctx, s.Store, selectionOf(read), millis, 0)
 		} else if read.Revision <= 0 {
@@ -79,12 +81,13 @@ func (s *Service) PastRange(
 	// Without a time, this is also the current revision if a compaction has overtaken the read.
 	at := &keyspb.Moment{Revision: read.Revision, UnixMillis: millis}
 	err = s.Requests.Meter(ctx, read, func(metered request.Sender) error {
-		return s.rangeArchived(ctx, read, at, needed, func(resp *keyspb.PastRangeResponse) error {
-			if err := recheck(); err != nil {
-				return err
-			}
-			return metered(traffic.OfResponse(resp.Range), func() error { return send(resp) })
-		})
+		return s.rangeArchived(ctx, caller.client, read, at, needed,
+			func(resp *keyspb.PastRangeResponse) error {
+				if err := caller.recheck(); err != nil {
+					return err
+				}
+				return metered(traffic.OfResponse(resp.Range), func() error { return send(resp) })
+			})
 	})
 	if errors.Is(err, archive.ErrNoSuchState) {
 		return fmt.Errorf("%w: it has been compacted, and %w", ErrNoHistory, err)
@@ -92,28 +95,35 @@ func (s *Service) PastRange(
 	return s.hideArchiveError(ctx, err)
 }
 
-// beginPast authorizes a read of the past, and then calls search as an admitted scan. The read must
-// call recheck before each response, because it can outlast the caller's permission. recheck is
+// pastCaller is the authorized caller of a read of the past.
+type pastCaller struct {
+	client string // as in Walk
+	// recheck must precede each response, because the read can outlast the caller's permission.
+	recheck func() error
+}
+
+// beginPast authorizes a read of the past, and then calls search as an admitted scan. The result is
 // also valid if search has failed.
 func (s *Service) beginPast(
 	ctx context.Context, read *pb.RangeRequest, search func() error,
-) (recheck func() error, err error) {
+) (pastCaller, error) {
 	scan, err := s.Requests.BeginScan(ctx, nil)
 	defer scan.End()
 	if err != nil {
-		return nil, err
+		return pastCaller{}, err
 	}
 	if err := s.Local.ReadBarrierAt(ctx, read.Serializable, read.Revision); err != nil {
-		return nil, err
+		return pastCaller{}, err
 	}
 	access, check := s.Auth.NewStreamAccess(ctx), s.Auth.MayExecute(read)
 	err = s.Auth.Audit.AllowRead(ctx, "Browse", read.Key, read.RangeEnd, func() error {
 		return access.Allow(check)
 	})
 	if err != nil {
-		return nil, err
+		return pastCaller{}, err
 	}
-	return func() error { return access.Recheck(check) }, search()
+	recheck := func() error { return access.Recheck(check) }
+	return pastCaller{client: scan.Client(), recheck: recheck}, search()
 }
 
 func (s *Service) rangeRetained(
@@ -133,32 +143,42 @@ func (s *Service) rangeRetained(
 
 // rangeArchived reads keys from the archive. The member's store has what follows revision needed.
 func (s *Service) rangeArchived(
-	ctx context.Context, read *pb.RangeRequest, at *keyspb.Moment, needed int64,
+	ctx context.Context, client string, read *pb.RangeRequest, at *keyspb.Moment, needed int64,
 	send func(*keyspb.PastRangeResponse) error,
 ) error {
 	progress := func(p *keyspb.ArchiveProgress) *keyspb.PastRangeResponse {
 		return &keyspb.PastRangeResponse{Progress: p}
 	}
-	return walkArchive(ctx, s.Archive, pointOf(at), progress, send,
-		func(
-			ctx context.Context, step restore.Step, send func(*keyspb.PastRangeResponse) error,
-		) (done bool, err error) {
-			read.Revision, err = locateInStep(ctx, step, selectionOf(read), at, needed)
-			if err != nil || read.Revision == 0 {
-				return false, err
+	var lastSent []byte // a key
+	walk := Walk{Client: client, Keys: selectionOf(read), From: pointOf(at)}
+	return walkArchive(ctx, s.Archive, walk, progress, send, func(
+		ctx context.Context, step Step, send func(*keyspb.PastRangeResponse) error,
+	) (done bool, err error) {
+		read.Revision, err = locateInStep(ctx, step.Step, walk.Keys, at, needed)
+		if err != nil || read.Revision == 0 {
+			return false, err
+		}
+		if read.Revision > step.Revision {
+			// An undo that is reviewed by time and applied by revision would write other keys.
+			return false, errRevisionReused
+		}
+		return true, step.Store.RangeStream(ctx, read, func(c *pb.RangeStreamResponse) error {
+			chunk := proto.CloneOf(c.RangeResponse) // the store reuses the values
+			if chunk.Header != nil {
+				chunk.Header = s.Local.FillHeader(nil)
 			}
-			if read.Revision > step.Revision {
-				// An undo that is reviewed by time and applied by revision would write other keys.
-				return false, errRevisionReused
+			// If this step fails, a later one must continue the same revision after these keys.
+			at = &keyspb.Moment{Revision: read.Revision}
+			chunk.Kvs = slices.DeleteFunc(chunk.Kvs,
+				func(kv *mvccpb.KeyValue) bool { return bytes.Compare(kv.Key, lastSent) <= 0 })
+			if n := len(chunk.Kvs); n > 0 {
+				lastSent = bytes.Clone(chunk.Kvs[n-1].Key)
+			} else if chunk.Header == nil {
+				return nil
 			}
-			return true, step.Store.RangeStream(ctx, read, func(c *pb.RangeStreamResponse) error {
-				chunk := proto.CloneOf(c.RangeResponse) // the store reuses the values
-				if chunk.Header != nil {
-					chunk.Header = s.Local.FillHeader(nil)
-				}
-				return send(&keyspb.PastRangeResponse{Range: chunk, Revision: read.Revision})
-			})
+			return send(&keyspb.PastRangeResponse{Range: chunk, Revision: read.Revision})
 		})
+	})
 }
 
 func selectionOf(read *pb.RangeRequest) mvcc.Selection {

@@ -112,13 +112,13 @@ func (l *changeLister) locateEnd(ctx context.Context, h History) error {
 }
 
 // locateEndInStep resolves l.until once a walk has reached that time.
-func (l *changeLister) locateEndInStep(ctx context.Context, step restore.Step) error {
+func (l *changeLister) locateEndInStep(ctx context.Context, step Step) error {
 	if l.until == 0 {
 		return nil
 	}
-	revision, err := locateInStep(ctx, step, l.keys, l.req.Until, l.last)
+	revision, err := locateInStep(ctx, step.Step, l.keys, l.req.Until, l.last)
 	switch {
-	case errors.Is(err, store.ErrCompacted):
+	case errors.Is(err, store.ErrCompacted) && !step.IsIndex:
 		return l.locateEnd(ctx, step.Store)
 	case err == nil && revision != 0:
 		l.last, l.until = min(l.last, revision, step.Revision), 0

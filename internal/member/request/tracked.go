@@ -124,6 +124,9 @@ func (p *Pipeline) BeginScan(ctx context.Context, req proto.Message) (Scan, erro
 	return Scan{t}, err
 }
 
+// Client names the application that has requested the scan.
+func (sc Scan) Client() string { return sc.tracked.Ticket.Client() }
+
 // End ends a scan whose cost is not known.
 func (sc Scan) End() { sc.tracked.Ticket.Done(admission.Outcome{At: time.Now()}) }
 

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/historyindex"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
@@ -26,7 +26,7 @@ var errVisited = errors.New("the visitor is done")
 // Step is a state that a Walk passes through.
 type Step struct {
 	// Store is valid until the visitor returns.
-	Store *store.Store
+	Store historyindex.Store
 	// Base is the base snapshot from which Store was rebuilt.
 	Base archive.Mark
 	// Until is set if the archive does not continue this state. It was current until that time.
@@ -66,31 +66,14 @@ func (w Walk) Run(ctx context.Context) error {
 	return err
 }
 
-// walkedSpan is a span with a catalog of only its history.
-type walkedSpan struct {
-	archive.Span
-	catalog *archive.Catalog
-}
-
 func (w Walk) attempt(ctx context.Context, from archive.Store) error {
 	c, err := archive.Load(ctx, from)
 	if err != nil {
 		return err
 	}
-	var spans []walkedSpan
-	for _, h := range c.Histories {
-		own := &archive.Catalog{Histories: []*archive.History{h}}
-		for _, span := range own.Spans() {
-			spans = append(spans, walkedSpan{span, own})
-		}
-	}
-	spans = ancestors(spans)
-	for i := w.firstSpan(spans); i < len(spans); i++ {
-		reusedAfter := int64(math.MaxInt64)
-		if i+1 < len(spans) {
-			reusedAfter = int64(spans[i+1].From.Label)
-		}
-		err := w.replay(ctx, from, spans[i], reusedAfter)
+	spans := lineage(c)
+	for i := firstSpan(spans, w.From); i < len(spans); i++ {
+		err := w.replay(ctx, from, spans[i])
 		if errors.Is(err, errVisited) {
 			return nil
 		}
@@ -104,45 +87,8 @@ func (w Walk) attempt(ctx context.Context, from archive.Store) error {
 	return fmt.Errorf("%w, which covers %s", archive.ErrNoSuchState, describeSpans(spans))
 }
 
-// ancestors omits the spans that start after the revision of a later span. The newest span cannot
-// descend from them. One example is a restored copy that wrote while the cluster was down.
-func ancestors(spans []walkedSpan) (kept []walkedSpan) {
-	for _, s := range spans {
-		for len(kept) > 0 && kept[len(kept)-1].From.Label > s.From.Label {
-			kept = kept[:len(kept)-1]
-		}
-		kept = append(kept, s)
-	}
-	return kept
-}
-
-// reaches reports whether the state at m is at or before w.From.
-func (w Walk) reaches(m archive.Mark) bool {
-	if w.From.Time.IsZero() {
-		return m.Label <= w.From.Label
-	}
-	return !m.Time.After(w.From.Time)
-}
-
-// firstSpan returns the index of the newest span that contains w.From, or else of the next one.
-func (w Walk) firstSpan(spans []walkedSpan) int {
-	for i, s := range slices.Backward(spans) {
-		if !w.reaches(s.From) {
-			continue
-		}
-		endsEarlier := s.To.Label < w.From.Label || s.To.Time.Before(w.From.Time)
-		if endsEarlier && i+1 < len(spans) {
-			return i + 1
-		}
-		return i
-	}
-	return 0
-}
-
 // replay visits the states of one span.
-func (w Walk) replay(
-	ctx context.Context, from archive.Store, span walkedSpan, reusedAfter int64,
-) (err error) {
+func (w Walk) replay(ctx context.Context, from archive.Store, span walkedSpan) (err error) {
 	base, err := w.selectBase(ctx, from, span)
 	if err != nil {
 		return err
@@ -155,7 +101,7 @@ func (w Walk) replay(
 	defer func() { _ = state.Close() }() // the store is discarded, so its last writes do not matter
 	var until time.Time
 	state.visit = func(isBeforeCompaction bool) error {
-		revision := min(state.store.Revision(), reusedAfter)
+		revision := min(state.store.Revision(), span.reusedAfter)
 		done, err := w.Visit(Step{
 			Store: state.store, Base: base, Until: until, Revision: revision, MarkedAt: markedAt,
 			IsBeforeCompaction: isBeforeCompaction,
@@ -194,7 +140,7 @@ func (w Walk) selectBase(
 		}
 	}
 	for _, b := range history.Bases {
-		if base.Index < b.Index && b.Index <= last && w.reaches(b.Mark) {
+		if base.Index < b.Index && b.Index <= last && reaches(b.Mark, w.From) {
 			base = b.Mark
 		}
 	}

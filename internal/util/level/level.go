@@ -44,4 +44,5 @@ const (
 const (
 	CompressedObjects = 6 // deletion of compressed Kubernetes objects under a full quota
 	ClusterTime       = 6 // timestamps from the median of the members' clocks
+	HistoryIndex      = 6 // the index of compacted history in the archive
 )

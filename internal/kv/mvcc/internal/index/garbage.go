@@ -213,6 +213,12 @@ func NewGarbageMerger(superseded, tombstones *Garbage) GarbageMerger {
 	return GarbageMerger{superseded: superseded.Copy(), tombstones: tombstones.Copy()}
 }
 
+// SkipUpTo moves to the first item that a compaction at the revision leaves.
+func (m *GarbageMerger) SkipUpTo(at int64) {
+	m.nextPut = m.superseded.countUpTo(at)
+	m.nextTombstone = m.tombstones.countUpTo(at)
+}
+
 // Next returns the next item, or false at the end.
 func (m *GarbageMerger) Next() (item GarbageItem, ok bool) {
 	hasPut := m.nextPut < m.superseded.Len()

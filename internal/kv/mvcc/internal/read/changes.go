@@ -34,6 +34,9 @@ type Selection struct {
 	// Key and End give the range as in a RangeRequest.
 	Key, End        string
 	NoPut, NoDelete bool
+	// Compacted allows a search before the compaction revision. It finds the changes that were
+	// current at that revision, and may find others, whose events are no longer readable.
+	Compacted bool
 }
 
 // Changes lists the selected changes in the revisions [from, next), in order. If from <= to, then
@@ -140,7 +143,7 @@ func (c *changeSearch) trim() {
 // searchIndex searches all runs and layers. s must be pinned or locked.
 func (c *changeSearch) searchIndex(s *Source) error {
 	switch {
-	case c.from < s.Meta.Compacted:
+	case c.from < s.Meta.Compacted && !c.Compacted:
 		return ErrCompacted
 	case c.to > s.Meta.Revision:
 		return ErrFutureRev

@@ -27,7 +27,7 @@ func Changes(from pebbledb.Reader, visit func(Change) error) error {
 	all := pebbledb.Bounds{
 		Lower: []byte{Prefix}, Upper: []byte{Prefix + 1},
 	}
-	var changes changeBuffer
+	var changes ChangeBuffer
 	return Each(from, all, func(rev Revision, r Record) error {
 		if err := r.Expand(&changes.value); err != nil {
 			return err
@@ -36,15 +36,27 @@ func Changes(from pebbledb.Reader, visit func(Change) error) error {
 	})
 }
 
-// changeBuffer holds the memory of one Change at a time.
-type changeBuffer struct {
+// ChangeBuffer holds the memory of one Change at a time.
+type ChangeBuffer struct {
 	kv    mvccpb.KeyValue
 	value []byte
 }
 
+// Decode returns an encoded record as a Change, which is valid until the next call.
+func (b *ChangeBuffer) Decode(rev Revision, encoded []byte) (Change, error) {
+	r, err := Decode(encoded, rev.Main)
+	if err == nil {
+		err = r.Expand(&b.value)
+	}
+	if err != nil {
+		return Change{}, err
+	}
+	return b.of(rev, &r), nil
+}
+
 // of returns a record as a Change that aliases it. If the record lacks its value, that of the
 // Change only has the right length.
-func (b *changeBuffer) of(rev Revision, r *Record) Change {
+func (b *ChangeBuffer) of(rev Revision, r *Record) Change {
 	if r.OmittedBytes > 0 {
 		b.value = slices.Grow(b.value[:0], r.OmittedBytes)
 		r.Value = b.value[:r.OmittedBytes]
@@ -77,7 +89,7 @@ func EncodeChanges(
 		return err
 	}
 	return InBatches(from, Span{To: math.MaxInt64}, readers, func(span Span, out *Batch) error {
-		var changes changeBuffer
+		var changes ChangeBuffer
 		add := func(rev Revision, r Record) error {
 			if detail == Values {
 				if err := r.Expand(&changes.value); err != nil {
