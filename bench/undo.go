@@ -61,14 +61,46 @@ func measureUndo(ctx context.Context, s *session) error {
 	for _, row := range []undoRow{
 		{name: undoToTime, maxSeconds: 2},
 		{name: "revert an import", revert: true, maxSeconds: 2},
-		{name: "to a time, from the archive", compact: true, maxSeconds: 30, maxMiB: 256},
-		{name: "revert from the archive", revert: true, compact: true, maxSeconds: 30, maxMiB: 256},
+		{name: "to a time, from the archive", compact: true, maxSeconds: 2, maxMiB: 128},
+		{name: "revert from the archive", revert: true, compact: true, maxSeconds: 2, maxMiB: 128},
 	} {
 		if err := u.measure(ctx, row); err != nil {
 			return fmt.Errorf("%s: %w", row.name, err)
 		}
 	}
-	return nil
+	return u.measureProcedure(ctx)
+}
+
+// measureProcedure records the duration of all steps in the manual, for compacted keys.
+func (u *undoBench) measureProcedure(ctx context.Context) error {
+	var seconds []float64
+	for range u.runs {
+		moment := time.Now().Format(time.RFC3339Nano)
+		bad, err := u.deploy(ctx)
+		if err == nil {
+			err = u.command(ctx, "compact", fmt.Sprint(bad.Revision)).Run()
+		}
+		if err != nil {
+			return err
+		}
+		began := time.Now()
+		for _, step := range [][]string{
+			{"history", undoPrefix, "--prefix", "--since=2h", "--limit=0"},
+			{"diff", undoPrefix, "--from=" + moment},
+			{"undo", undoPrefix, "--to=" + moment, "--dry-run"},
+			{"undo", undoPrefix, "--to=" + moment, "--yes"},
+			{"diff", undoPrefix, "--from=" + moment},
+		} {
+			if out, err := u.command(ctx, step...).CombinedOutput(); err != nil {
+				return fmt.Errorf("%s: %w: %s", step[0], err, out)
+			}
+		}
+		seconds = append(seconds, time.Since(began).Seconds())
+	}
+	u.progress.step("%s: all steps: %.2f s", u.title, seconds)
+	took := lineAlone(u.title, "all steps of the manual, from the archive, s", 5, seconds...)
+	took.Format = "%.2f"
+	return u.record(took)
 }
 
 type undoRow struct {
