@@ -185,7 +185,7 @@ func TestChangesKeepPreviousValuesAcrossACompaction(t *testing.T) {
 		} {
 			var got []string
 			h := History{Archive: from, Catalog: catalog, FS: vfs.NewMem(), Dir: "history"}
-			h.OnSnapshot = func(revision int64, _ RangeFunc) error {
+			h.OnSnapshot = func(revision int64, _ bool, _ RangeFunc) error {
 				got = append(got, fmt.Sprint("snapshot@", revision))
 				return nil
 			}
@@ -200,6 +200,49 @@ func TestChangesKeepPreviousValuesAcrossACompaction(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestChangesReachBeforeARestore restores revision 3 of 4. The discarded change is part of the
+// past, unless the restored cluster has used its revision again.
+func TestChangesReachBeforeARestore(t *testing.T) {
+	for _, c := range []struct {
+		revisions Revisions
+		want      string
+	}{{Revisions{}, "1 2 lost snapshot new"}, {Revisions{Exact: true}, "1 snapshot new"}} {
+		synctest.Test(t, func(t *testing.T) {
+			from, m := newArchive(t), bootstrap(t)
+			m.record(from, "old", append(slices.Clip(twoPuts), put("key", "lost")))
+			time.Sleep(time.Hour)
+			m.DataDir, m.Store = "restored", options(m.Store.FS, "restored")
+			source := &Archive{Store: from, Target: m.Member, Point: archive.Point{Label: 3}}
+			job := &Job{Plan: NewPlan(), Source: source, Revisions: c.revisions}
+			must(t, m.Create(t.Context(), job))
+			m.open()
+			takeover := make([][]proto.Message, 20) // the new base snapshot takes 30 seconds
+			m.record(from, "a b", append(takeover, []proto.Message{put("key", "new")})...)
+			catalog, err := archive.Load(t.Context(), from)
+			must(t, err)
+			var got []string
+			h := History{Archive: from, Catalog: catalog, FS: vfs.NewMem(), Dir: "history"}
+			h.OnSnapshot = func(int64, bool, RangeFunc) error {
+				got = append(got, "snapshot")
+				return nil
+			}
+			next := int64(2)
+			for range 2 { // once for each cluster
+				next, err = h.Changes(t.Context(), next, nil, func(events []*mvccpb.Event) error {
+					for _, e := range events {
+						got = append(got, string(e.Kv.Value))
+					}
+					return nil
+				})
+				must(t, err)
+			}
+			if strings.Join(got, " ") != c.want {
+				t.Errorf("got %q, want %q", got, c.want)
+			}
+		})
+	}
 }
 
 func TestChangesOfKeptValuesAreEmittedInPieces(t *testing.T) {

@@ -31,10 +31,10 @@ type History struct {
 	Dir string
 	// Fatal is called if the disk fails; see store.Options.
 	Fatal func(error)
-	// OnSnapshot is called if the archive does not reach back to the requested revision. It
-	// receives the earliest base snapshot, and the changes that follow start after it. If
-	// OnSnapshot is nil, that case is an error.
-	OnSnapshot func(revision int64, read RangeFunc) error
+	// OnSnapshot is called if the archive lacks the requested revision. It receives the next base
+	// snapshot, and the changes that follow start after it. isOldest is false if the archive also
+	// has earlier states, as after a restore. If OnSnapshot is nil, that case is an error.
+	OnSnapshot func(revision int64, isOldest bool, read RangeFunc) error
 	// OnSkipped, if set, is called with the reason whenever an unusable base snapshot was skipped
 	// in favor of an earlier one.
 	OnSkipped func(why string)
@@ -43,10 +43,10 @@ type History struct {
 // RangeFunc reads a range of keys.
 type RangeFunc func(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
 
-// Changes calls emit for every change from revision first to the end of the archive, in order, and
-// returns the next revision. Each call receives whole revisions. Events include the previous
-// key-value pair, if the base snapshot still has it. Changes returns archive.ErrNoSuchState if the
-// archive does not reach back to first.
+// Changes calls emit for every change from revision first up to the next gap or restore, or to the
+// end of the archive, and returns the next revision. It reads the same past as a Walk. Each call
+// receives whole revisions, in order. Events include the previous key-value pair, if the base
+// snapshot still has it. Changes returns archive.ErrNoSuchState if the archive lacks first.
 func (p History) Changes(
 	ctx context.Context, first int64, progress archive.Progress,
 	emit func([]*mvccpb.Event) error,
@@ -97,17 +97,50 @@ func (p History) replay(
 	defer func() { err = errors.Join(err, state.Close(), p.FS.RemoveAll(p.Dir)) }()
 	// Revision 1 is the revision of a cluster that has had no writes.
 	before := archive.Point{Label: uint64(max(first-1, 1))}
-	if last := p.Catalog.Last(); last != nil && p.OnSnapshot != nil {
-		if from, ok := last.From(); ok && from.Label > before.Label {
-			before.Label = from.Label
-			state.first, state.onSnapshot = int64(from.Label)+1, p.OnSnapshot
+	spans := lineage(p.Catalog)
+	catalog, to := p.Catalog, archive.Point{}
+	if len(spans) > 0 {
+		i := firstSpanWithChanges(spans, before)
+		span := spans[i]
+		if span.From.Label > before.Label && p.OnSnapshot != nil {
+			before.Label = span.From.Label
+			state.first = int64(span.From.Label) + 1
+			state.onSnapshot = func(revision int64, read RangeFunc) error {
+				return p.OnSnapshot(revision, i == 0, read)
+			}
+		}
+		switch {
+		case i == len(spans)-1: // the whole catalog also shows whether later objects are lost
+		case lastEmitted(span) < span.To.Label:
+			catalog, to = span.catalog, archive.Point{Label: lastEmitted(span)}
+		default:
+			catalog, to = span.catalog, archive.Point{Index: span.To.Index}
 		}
 	}
-	done, err = p.Catalog.Replay(ctx, p.Archive, before, archive.Point{}, state, progress)
+	done, err = catalog.Replay(ctx, p.Archive, before, to, state, progress)
 	if err != nil {
 		return nil, 0, err
 	}
 	return done, max(state.first, state.store.Revision()+1), nil
+}
+
+// firstSpanWithChanges returns the index of the first span that has a change after a revision, or
+// else of the last span. The base snapshots that retention keeps without a log have none.
+func firstSpanWithChanges(spans []walkedSpan, after archive.Point) int {
+	i := firstSpan(spans, after)
+	for ; i < len(spans)-1; i++ {
+		if lastEmitted(spans[i]) > max(spans[i].From.Label, after.Label) {
+			break
+		}
+	}
+	return i
+}
+
+// lastEmitted returns the last revision that Changes emits from a span.
+func lastEmitted(s walkedSpan) uint64 {
+	// A restored cluster may have written before its first base snapshot. Stopping before that
+	// revision makes the next call start with the snapshot, which corrects the consumer's data.
+	return min(s.To.Label, uint64(max(s.reusedAfter-1, 0)))
 }
 
 // emittingState is a State that emits the changes that it applies.
@@ -133,7 +166,7 @@ func (s *emittingState) Begin(at group.Index, term group.Term, from io.Reader) e
 		return err
 	}
 	s.store.Observe(s)
-	s.replay = core.NewReplay(emittingStore{s.store, s})
+	s.replay = core.NewReplay(emittingStore{s.bounded, s})
 	if s.onSnapshot != nil {
 		return s.onSnapshot(s.store.Revision(), s.store.Range)
 	}
@@ -153,7 +186,7 @@ func (s *emittingState) Installed(int64) {}
 
 // emittingStore is the state machine to which an emittingState applies entries.
 type emittingStore struct {
-	*store.Store
+	*boundedStore
 	state *emittingState
 }
 
@@ -178,7 +211,7 @@ const emitBytes = 4 << 20
 func (t emittingStore) apply(e group.Entry, pos group.Position) error {
 	s := t.state
 	s.events = nil
-	if err := t.Store.Apply([]group.Entry{e}, pos); err != nil {
+	if err := t.boundedStore.Apply([]group.Entry{e}, pos); err != nil {
 		return err
 	}
 	for _, event := range s.events {

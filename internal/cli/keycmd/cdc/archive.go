@@ -84,9 +84,10 @@ func (s *source) emitArchived(ctx context.Context, compacted int64) (bool, error
 	}
 }
 
-// replayArchive emits changes from the archive, from s.next up to at least the compaction revision,
-// whose previous values are also gone from the cluster. If the archive starts after s.next, its
-// first base snapshot is emitted first as a full state. Progress made before an error is kept.
+// replayArchive emits changes from the archive, from s.next up to the next restore or gap, or else
+// up to at least the compaction revision, whose previous values are also gone from the cluster. If
+// the archive lacks s.next, its next base snapshot is emitted first as a full state. Progress made
+// before an error is kept.
 func (s *source) replayArchive(ctx context.Context, compacted int64) error {
 	c, err := s.awaitArchive(ctx, compacted, func() (*archive.Catalog, error) {
 		return archive.Load(ctx, s.archive)
@@ -115,9 +116,13 @@ func (s *source) replayArchive(ctx context.Context, compacted int64) error {
 		OnSkipped: func(why string) {
 			s.note("%s; using the previous base snapshot and the log that follows it", why)
 		},
-		OnSnapshot: func(begin int64, read restore.RangeFunc) error {
-			s.note("the archive starts at revision %d; sending the full state at that revision, "+
-				"followed by all later changes", begin)
+		OnSnapshot: func(begin int64, isOldest bool, read restore.RangeFunc) error {
+			where := "starts"
+			if !isOldest {
+				where = "continues after a restore or a gap"
+			}
+			s.note("the archive %s at revision %d; sending the full state at that revision, "+
+				"followed by all later changes", where, begin)
 			return s.emitStateFrom(ctx, compactedReason,
 				func(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 					resp, err := read(ctx, r)
