@@ -113,6 +113,7 @@ func New(m *Member, cfg Config) http.Handler {
 	mux.Handle(historyPath, jsonHandler(h.history))
 	mux.Handle(topPath, jsonHandler(h.top))
 	mux.Handle(allowedPath, jsonHandler(h.allowed))
+	mux.Handle(undoCheckPath, jsonHandler(h.undoCheck))
 	mux.Handle(locksPath, jsonHandler(h.locks))
 	mux.Handle(leasesPath, jsonHandler(h.leases))
 	mux.Handle(membersPath, jsonHandler(h.summary))

@@ -238,7 +238,8 @@ class KeyPanel extends CommandElement {
   #isNotified = false;
   /** The times of revisions. @type {Map<number, Date>} */
   #times = new Map();
-  /** @type {{count: number, revision: string, typed: string} | null} */ #deleting = null;
+  /** @type {{count: number, revision: string, typed: string, isFinal: boolean} | null} */
+  #deleting = null;
   #action = new Action(this);
   /** Incremented on each read, so that the response to an earlier read is ignored. */
   #generation = 0;
@@ -513,8 +514,12 @@ class KeyPanel extends CommandElement {
     const name = this.#name;
     await this.#action.run(async () => {
       const found = this.folder ? await this.#count() : { count: 1, revision: '' };
+      // A failed prediction must not prevent the deletion, which is the remedy for a full cluster.
+      const undo = await connection
+        .read(`/console/v1/undo-check?key=${toQuery(name)}${this.folder ? '&prefix=1' : ''}`)
+        .catch(() => null);
       if (name !== this.#name) return; // another prefix is shown by now
-      this.#deleting = { ...found, typed: '' };
+      this.#deleting = { ...found, typed: '', isFinal: undo?.compacted_soon === true };
       this.#next = this.folder ? '.problem input' : '.problem button[type=button]';
     });
   }
@@ -906,6 +911,13 @@ class KeyPanel extends CommandElement {
         },
       },
       storeBadge(),
+      asked.isFinal &&
+        h(
+          'p',
+          null,
+          'This probably cannot be undone: the cluster is nearly out of space and has no working ' +
+            'archive, so autopilot is about to discard the old values.',
+        ),
       this.folder
         ? h(
             'label',
