@@ -37,12 +37,12 @@ func TestDeletionIsKeptWhileWritesFit(t *testing.T) {
 		retention, wantAge       time.Duration
 		isShort, delays, follows bool
 	}{
-		"near the quota":    {wantAge: space.UndoWindow},
-		"short retention":   {retention: time.Minute, wantAge: space.UndoWindow},
-		"long retention":    {retention: 3 * time.Hour, wantAge: 3 * time.Hour},
-		"short disk":        {isShort: true, wantAge: space.UndoWindow},
-		"writes wait":       {isShort: true, delays: true, wantAge: space.WatchGrace},
-		"follower's writes": {isShort: true, delays: true, follows: true, wantAge: space.WatchGrace},
+		"near the quota":  {wantAge: space.UndoWindow},
+		"short retention": {retention: time.Minute, wantAge: space.UndoWindow},
+		"long retention":  {retention: 3 * time.Hour, wantAge: 3 * time.Hour},
+		"short disk":      {isShort: true, wantAge: space.UndoWindow},
+		"writes wait":     {isShort: true, delays: true, wantAge: space.WatchGrace},
+		"on a follower":   {isShort: true, delays: true, follows: true, wantAge: space.WatchGrace},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &deletedStore{revision: 7}

@@ -49,7 +49,7 @@ type resources struct {
 
 func newResources(root *member.Config, machines *roster) *resources {
 	objects := int64(maxArchiveObjects)
-	if budget := root.MemoryLimits().TotalBytes; budget > 0 {
+	if budget := root.MemoryBudgetBytes; budget > 0 {
 		objects = min(max(budget/budgetPerArchiveObject, minArchiveObjects), objects)
 	}
 	return &resources{

@@ -211,7 +211,7 @@ func (d *Disk) IsQuorumShort() bool {
 func (d *Disk) DelaysWrites() bool {
 	delayedAt := d.delayedAt.Load()
 	isDelaying := delayedAt != nil && time.Since(*delayedAt) < rejectAfter
-	return d.latest.Load().quorumGrantBytes == 0 || isDelaying && d.IsQuorumShort()
+	return d.latest.Load().quorumGrantBytes == 0 || (isDelaying && d.IsQuorumShort())
 }
 
 // Observe reports whether the member's own disk limits its writes.
