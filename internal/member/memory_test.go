@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -173,4 +174,39 @@ func testValueCache(t *testing.T) {
 	if cachedAfter(90); s.Store.MemoryUse().ValueCache != 0 {
 		t.Error("the cache is not empty while writes are rejected")
 	}
+}
+
+// Downloads share the memory for responses, which in a small budget suffices for few of them.
+func TestSnapshotDownloadsWaitForMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newMachine(sizing.MinBytes).addMember(t)
+		s.MustPut(t, "k", "v")
+		const downloads = 4
+		var begun atomic.Int64
+		read, ended := make(chan struct{}), make(chan error)
+		for range downloads {
+			go func() {
+				begin := sync.OnceFunc(func() { begun.Add(1) })
+				ended <- s.Snapshots.Snapshot(t.Context(), func(*pb.SnapshotResponse) error {
+					begin()
+					<-read
+					return nil
+				})
+			}()
+		}
+		<-time.After(time.Minute) // longer than a request waits for memory
+		responses := s.Admission.Budgets.Responses
+		if n := begun.Load(); n != 1 || responses.Used() > responses.Limit()/2 {
+			t.Errorf("%d downloads hold %d bytes", n, responses.Used())
+		}
+		close(read)
+		for range downloads {
+			if err := <-ended; err != nil {
+				t.Error(err)
+			}
+		}
+		if responses.Used() != 0 {
+			t.Errorf("%d bytes remain", responses.Used())
+		}
+	})
 }

@@ -128,10 +128,10 @@ func NewServer(m *Member, o Options) *grpcserver.Server {
 		PingTimeout: o.PingTimeout,
 		Shared:      func(conn net.Conn) bool { return conn.RemoteAddr().Network() == inProcess },
 		Unary:       o.Unary, Stream: o.Stream, Inline: o.inline(m), Stats: o.Stats, Count: o.Count,
-		Logger:         o.Logger,
-		ResponseFactor: responseFactor,
-		ErrBusy:        rpctypes.ErrGRPCRequestTooManyRequests,
-		ErrTooComplex:  rpctypes.ErrGRPCTooManyOps,
+		Logger:        o.Logger,
+		ChargeOf:      chargeOf,
+		ErrBusy:       rpctypes.ErrGRPCRequestTooManyRequests,
+		ErrTooComplex: rpctypes.ErrGRPCTooManyOps,
 	}
 	if a := o.Admission; a != nil {
 		b := a.Budgets
@@ -166,11 +166,13 @@ func AsJSON(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, jsonKey, "1")
 }
 
-func responseFactor(md metadata.MD) int64 {
-	if len(md[jsonKey]) > 0 {
-		return jsonFactor
+// chargeOf charges a call of the JSON gateway to the client of its HTTP request.
+func chargeOf(ctx context.Context, connHost string) (host string, factor int64) {
+	value := func(key string) []string { return metadata.ValueFromIncomingContext(ctx, key) }
+	if len(value(jsonKey)) == 0 {
+		return connHost, 1
 	}
-	return 1
+	return clientOf(ctx, value).Host(), jsonFactor
 }
 
 // inProcess is the network name of google.golang.org/grpc/test/bufconn. The JSON gateway uses one

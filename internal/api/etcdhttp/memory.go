@@ -3,6 +3,7 @@ package etcdhttp
 import (
 	"context"
 	"io"
+	"net"
 	"net/http"
 	"slices"
 	"sync"
@@ -38,7 +39,8 @@ func (m Memory) Limit(next http.Handler) http.Handler {
 			body: m.Bodies.NewReservation(bodyCopies), control: http.NewResponseController(w),
 			maxBodyBytes: int64(maxJSONBytes(m.MaxRequestBytes)),
 		}
-		response := m.Responses.NewReservation(1)
+		host, _, _ := net.SplitHostPort(r.RemoteAddr) // empty for a Unix socket
+		response := m.Responses.NewReservationFor(host, 1)
 		ctx, cancel := context.WithCancel(budget.NewContext(r.Context(), response))
 		defer func() {
 			cancel() // cancel first, so that the request's goroutines reserve nothing more

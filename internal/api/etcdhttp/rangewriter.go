@@ -28,7 +28,8 @@ const partCopies = 3
 type rangeWriter struct {
 	to           http.ResponseWriter
 	buffer       []byte
-	began        time.Time // zero before the first part
+	memory       *budget.Stream // nil before the first part
+	began        time.Time      // zero before the first part
 	writtenBytes int64
 }
 
@@ -69,7 +70,7 @@ func (w *rangeWriter) invoke(
 		err = w.receive(ctx, stream, resp)
 	}
 	w.buffer = nil
-	budget.FromContext(ctx).Release() // the end is written without a deadline
+	w.memory.End() // the end is written without a deadline
 	if err != nil && w.hasBegun() {
 		// The status has been sent, so only a broken connection can tell the client.
 		panic(http.ErrAbortHandler)
@@ -105,16 +106,18 @@ func (w *rangeWriter) receive(
 func (w *rangeWriter) write(
 	ctx context.Context, stream grpc.ClientStream, part *pb.RangeResponse,
 ) error {
-	chargedBytes := cap(w.buffer)
+	if !w.hasBegun() {
+		// The member has admitted the range, and its own reservation ends with its last part.
+		// Waiting for memory here would hold that reservation, for which other ranges may wait.
+		w.memory = budget.FromContext(ctx).AdoptStream()
+	}
 	if w.hasBegun() {
 		w.buffer = append(w.buffer[:0], ',')
 	} else if err := w.begin(stream, part.Header); err != nil {
 		return err
 	}
 	w.buffer = appendPairs(w.buffer, part.Kvs)
-	// The member has admitted the range, and its own reservation ends with its last part. Waiting
-	// for memory here would hold that reservation, for which other ranges may be waiting.
-	budget.FromContext(ctx).Overdraw(partCopies * int64(cap(w.buffer)-chargedBytes))
+	w.memory.GrowTo(partCopies * int64(cap(w.buffer)))
 	w.writtenBytes += int64(len(w.buffer))
 	memoryOf(ctx).limitWriteSince(w.began, w.writtenBytes)
 	_, err := w.to.Write(w.buffer)

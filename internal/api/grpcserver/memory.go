@@ -127,7 +127,7 @@ func (c *conn) addRetained(st *stream, n int) {
 func (c *conn) chargeBacklog() {
 	if want := c.retained &^ (chargeStep - 1); want != c.backlogCharged {
 		c.s.cfg.Backlog.Add(int64(want - c.backlogCharged))
-		c.s.cfg.Responses.Add(int64(want - c.backlogCharged))
+		c.s.cfg.Responses.AddFor(c.host, int64(want-c.backlogCharged))
 		c.backlogCharged = want
 	}
 }

@@ -17,7 +17,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/stats"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -56,9 +55,10 @@ type Config struct {
 	// Responses is charged for unsent responses. The context of a gRPC handler carries a
 	// budget.Reservation, which is released when the handler's response is queued.
 	Responses *budget.Budget
-	// ResponseFactor returns, given a call's metadata, the factor by which the call's charges to
-	// Responses are multiplied. If ResponseFactor is nil, the factor is 1.
-	ResponseFactor func(metadata.MD) int64
+	// ChargeOf returns the host to which a call's Responses are charged, and the factor by which
+	// they are multiplied. ctx has the call's metadata and peer. The default is the host of the
+	// connection, and 1.
+	ChargeOf func(ctx context.Context, connHost string) (host string, factor int64)
 	// Backlog counts only the unsent responses in Responses. Memory for the response to a write
 	// cannot be reserved in advance, so responses are dropped when the unsent ones alone fill that
 	// budget.
@@ -158,8 +158,8 @@ func (c Config) withDefaults() Config {
 	set(&c.ErrBusy, status.Error(codes.ResourceExhausted, budget.ErrExhausted.Error()))
 	set(&c.ErrTooComplex, status.Error(codes.InvalidArgument,
 		"the request has too many elements or is nested too deeply: split it"))
-	if c.ResponseFactor == nil {
-		c.ResponseFactor = func(metadata.MD) int64 { return 1 }
+	if c.ChargeOf == nil {
+		c.ChargeOf = func(_ context.Context, connHost string) (string, int64) { return connHost, 1 }
 	}
 	c.unary, c.stream = chainUnary(c.Unary), chainStream(c.Stream)
 	if c.Count == nil {

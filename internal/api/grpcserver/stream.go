@@ -257,7 +257,7 @@ func (st *stream) openContext() {
 		ctx, st.stop = context.WithDeadline(ctx, st.deadline)
 	}
 	ctx = metadata.NewIncomingContext(ctx, st.req.md)
-	st.response = st.c.s.cfg.Responses.NewReservation(st.c.s.cfg.ResponseFactor(st.req.md))
+	st.response = st.c.s.cfg.Responses.NewReservationFor(st.c.s.cfg.ChargeOf(ctx, st.c.host))
 	ctx = budget.NewContext(ctx, st.response)
 	if h := st.c.s.cfg.Stats; h != nil {
 		ctx = h.TagRPC(ctx, &stats.RPCTagInfo{FullMethodName: st.method.full})
@@ -867,7 +867,7 @@ func (s *serverStream) SendMsg(m any) error {
 	c := s.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s.mustWait() {
+	if s.mustWait() && !s.bulk {
 		held := cap(b) + (blockedCopies-1)*len(b)
 		c.addRetained((*stream)(s), held)
 		defer c.addRetained((*stream)(s), -held)
@@ -886,7 +886,8 @@ func (s *serverStream) SendMsg(m any) error {
 
 // SendInBulk declares that the stream of ctx sends large messages without a pause. SendMsg then
 // writes each one itself, because a handler that ran ahead of runFlush would have its output copied
-// to a backlog first. SendInBulk does nothing unless ctx belongs to a call of a Server.
+// to a backlog first. The handler must hold a budget.Stream for the message that it is sending.
+// SendInBulk does nothing unless ctx belongs to a call of a Server.
 func SendInBulk(ctx context.Context) {
 	if st, ok := grpc.ServerTransportStreamFromContext(ctx).(*transportStream); ok {
 		st.bulk = true

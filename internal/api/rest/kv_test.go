@@ -21,6 +21,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -84,7 +85,7 @@ func TestKeyPathsAreNotCleaned(t *testing.T) {
 	}
 }
 
-// TestListingHasAllKeys lists more keys than fit into one page or one limited listing: first in one
+// TestListingHasAllKeys lists more keys than fit into one limited listing: first in one
 // request, and then by following the links during concurrent writes.
 func TestListingHasAllKeys(t *testing.T) {
 	m := newFakeMember(t)
@@ -130,12 +131,47 @@ func TestListingHasAllKeys(t *testing.T) {
 	}
 }
 
+// fill writes keys whose values repeat their number.
+func fill(t *testing.T, m *fakeMember, keys, valueBytes int) {
+	t.Helper()
+	for i := range keys {
+		_, err := m.propose(t.Context(), &pb.InternalRaftRequest{Put: &pb.PutRequest{
+			Key: fmt.Appendf(nil, "k%02d", i), Value: bytes.Repeat([]byte{'A' + byte(i)}, valueBytes),
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// interceptedMember calls before ahead of each chunk of a range.
+type interceptedMember struct {
+	*fakeMember
+	before func(chunk int) error
+}
+
+func (m interceptedMember) RangeStream(
+	ctx context.Context, req *pb.RangeRequest, send func(*pb.RangeStreamResponse) error,
+) error {
+	chunk := 0
+	return m.fakeMember.RangeStream(ctx, req, func(resp *pb.RangeStreamResponse) error {
+		chunk++
+		if err := m.before(chunk); err != nil {
+			return err
+		}
+		return send(resp)
+	})
+}
+
 // TestIncompleteListingIsAborted checks that a listing that fails midway does not look complete.
 func TestIncompleteListingIsAborted(t *testing.T) {
-	m := &compactingMember{fakeMember: newFakeMember(t)}
-	for i := range listPage + 1 {
-		send(t, New(allOf(m), nil), http.MethodPut, fmt.Sprintf("/kv/k%06d", i), nil)
-	}
+	m := interceptedMember{newFakeMember(t), func(chunk int) error {
+		if chunk > 1 {
+			return store.ErrClosed
+		}
+		return nil
+	}}
+	fill(t, m.fakeMember, 3, 256<<10)
 	s := httptest.NewServer(New(allOf(m), nil))
 	t.Cleanup(s.Close)
 	s.Config.ErrorLog = log.New(io.Discard, "", 0)
@@ -145,90 +181,40 @@ func TestIncompleteListingIsAborted(t *testing.T) {
 	}
 	defer resp.Body.Close()
 	if b, err := io.ReadAll(resp.Body); err == nil {
-		t.Errorf("%d keys of %d, and no error", strings.Count(string(b), "\n"), listPage+1)
+		t.Errorf("%d keys of 3, and no error", strings.Count(string(b), "\n"))
 	}
 }
 
-// compactingMember fails every page after the first with ErrCompacted.
-type compactingMember struct {
-	*fakeMember
-	pages int
-}
-
-func (m *compactingMember) RangeStream(
-	ctx context.Context, req *pb.RangeRequest, send func(*pb.RangeStreamResponse) error,
-) error {
-	if m.pages++; m.pages > 1 {
-		return store.ErrCompacted
-	}
-	return m.fakeMember.RangeStream(ctx, req, send)
-}
-
-// TestPagesOfLargeValues checks that pages are limited to about listPageBytes.
-func TestPagesOfLargeValues(t *testing.T) {
-	m := newFakeMember(t)
-	const keys, valueBytes = 12, 1 << 20
+// A listing of 12 MiB needs the memory for one value, and outlasts a compaction of its revision.
+func TestListingIsStreamed(t *testing.T) {
+	const keys, valueBytes = 24, 512 << 10
+	fake, memory := newFakeMember(t), budget.New(64<<20)
+	fill(t, fake, keys, valueBytes)
+	var peakBytes int64
+	m := interceptedMember{fake, func(chunk int) (err error) {
+		peakBytes = max(peakBytes, memory.Used())
+		if chunk == 1 {
+			fill(t, fake, keys, 1)
+			_, err = fake.propose(t.Context(), &pb.InternalRaftRequest{
+				Compaction: &pb.CompactionRequest{Revision: fake.store.Revision()},
+			})
+		}
+		return err
+	}}
+	ctx := budget.NewContext(t.Context(), memory.NewReservation(1))
+	w := httptest.NewRecorder()
+	New(allOf(m), nil).ServeHTTP(w,
+		httptest.NewRequestWithContext(ctx, http.MethodGet, "/kv/?prefix", nil))
+	var want strings.Builder
 	for i := range keys {
-		_, err := m.propose(t.Context(), &pb.InternalRaftRequest{Put: &pb.PutRequest{
-			Key: fmt.Appendf(nil, "k%02d", i), Value: bytes.Repeat([]byte{byte(i)}, valueBytes),
-		}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		fmt.Fprintf(&want, "k%02d\t%s\n", i, strings.Repeat(string(rune('A'+i)), valueBytes))
 	}
-	c := &call{member: allOf(m),
-		request: httptest.NewRequestWithContext(t.Context(), "GET", "/", nil)}
-	p := &pager{call: c, next: &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}}
-	n := 0
-	for more := true; more; more = p.more() {
-		page, err := p.read()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if size := kvBytes(page.Kvs); size > listPageBytes+2*valueBytes {
-			t.Errorf("a page has %d bytes", size)
-		}
-		for _, kv := range page.Kvs {
-			if bytes.Count(kv.Value, []byte{byte(n)}) != valueBytes {
-				t.Errorf("%s has the value of key %d", kv.Key, kv.Value[0])
-			}
-			n++
-		}
+	if w.Body.String() != want.String() {
+		t.Errorf("the listing has %d bytes, want %d", w.Body.Len(), want.Len())
 	}
-	if n != keys {
-		t.Errorf("%d keys, want %d", n, keys)
-	}
-}
-
-// countingMember counts the pages that are read.
-type countingMember struct {
-	*fakeMember
-	pages int
-}
-
-func (m *countingMember) RangeStream(
-	ctx context.Context, req *pb.RangeRequest, send func(*pb.RangeStreamResponse) error,
-) error {
-	m.pages++
-	return m.fakeMember.RangeStream(ctx, req, send)
-}
-
-// TestPagesOfSmallKeys checks that the page size grows, because each read at an old revision scans
-// all remaining keys.
-func TestPagesOfSmallKeys(t *testing.T) {
-	m := &countingMember{fakeMember: newFakeMember(t)}
-	const keys = 15 * listPage
-	for i := range keys {
-		_, err := m.propose(t.Context(), &pb.InternalRaftRequest{Put: &pb.PutRequest{
-			Key: fmt.Appendf(nil, "k%06d", i),
-		}})
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	w := send(t, New(allOf(m), nil), http.MethodGet, "/kv/k?prefix", nil)
-	if n := strings.Count(w.Body.String(), "\n"); n != keys || m.pages != 4 {
-		t.Errorf("%d keys in %d pages, want %d in 4", n, m.pages, keys)
+	// The read-ahead takes 4 MiB, because this budget is mostly unused.
+	if peakBytes < 2*valueBytes || peakBytes > 7<<20 || memory.Used() != 0 {
+		t.Errorf("the listing held up to %d bytes, and %d afterward", peakBytes, memory.Used())
 	}
 }
 

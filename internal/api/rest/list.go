@@ -25,13 +25,10 @@ const (
 	// streamed.
 	maxListed      = 10_000
 	maxListedBytes = 32 << 20
-	// listPage is the number of keys in the first read. The page size can double up to maxListPage,
-	// because each read at an old revision scans all remaining keys. listPageBytes is the
-	// approximate size limit of a page, which always holds at least one key.
-	listPage      = 500
-	maxListPage   = 64_000
-	listPageBytes = 4 << 20
-	// pageWriteTimeout limits the time that a client may take to read a page.
+	// listBufferBytes is how much of a listing is encoded before it is written.
+	listBufferBytes = 64 << 10
+	// A client must read each listPageBytes of a listing within pageWriteTimeout.
+	listPageBytes    = 4 << 20
 	pageWriteTimeout = 30 * time.Second
 )
 
@@ -51,39 +48,19 @@ func (c *call) list() error {
 	if c.after != nil {
 		key = append(slices.Clone(c.after), 0)
 	}
-	pages := &pager{
-		call: c, left: c.limit,
-		next: &pb.RangeRequest{Key: key, RangeEnd: end, Revision: c.rev, Serializable: c.stale},
+	w := &listWriter{call: c, memory: budget.FromContext(c.request.Context()).AdoptStream()}
+	defer w.close()
+	err := w.run(key, end)
+	if !w.hasBegun && c.rev == 0 && errors.Is(err, store.ErrCompacted) {
+		// The chosen revision has just been compacted. Any newer revision is equally valid.
+		err = w.run(key, end)
 	}
-	if c.limit > 0 {
-		pages.left = min(c.limit, maxListed)
+	if err != nil && w.hasBegun {
+		// The status has been sent, so aborting the connection is the only way to signal that the
+		// listing is incomplete.
+		panic(http.ErrAbortHandler)
 	}
-	first, err := pages.read()
-	if err != nil {
-		return err
-	}
-	// The response headers report truncation, so a limited listing is read completely before they
-	// are written.
-	for size := kvBytes(first.Kvs); c.limit > 0 && pages.more(); size = kvBytes(first.Kvs) {
-		if size >= maxListedBytes {
-			break
-		}
-		page, err := pages.read()
-		if err != nil {
-			return err
-		}
-		first.Kvs, first.More = append(first.Kvs, page.Kvs...), page.More
-	}
-	c.setRevision(first.Header.Revision)
-	h := c.Header()
-	h.Set("X-Kvorum-Count", strconv.FormatInt(first.Count, 10))
-	out := listing{Revision: first.Header.Revision, Count: first.Count}
-	if out.More = first.More && c.limit > 0; out.More {
-		out.Next = c.next(first.Kvs[len(first.Kvs)-1].Key, pages.next.Revision)
-		h.Set("X-Kvorum-More", "true")
-		h.Set("Link", "<"+out.Next+`>; rel="next"`)
-	}
-	return c.writeList(out, first, pages)
+	return err
 }
 
 // next returns the URL that continues the listing after a key, at the same revision.
@@ -99,151 +76,159 @@ func (c *call) next(last []byte, revision int64) string {
 	}).String()
 }
 
-// writeList writes the keys read so far. Without a limit, it then streams the remaining pages.
-func (c *call) writeList(out listing, page *pb.RangeResponse, pages *pager) error {
-	if c.json {
-		c.Header().Set("Content-Type", "application/json")
-	} else {
-		c.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	}
-	control := http.NewResponseController(c.ResponseWriter)
-	defer func() { _ = control.SetWriteDeadline(time.Time{}) }() // the connection may be reused
-	var b bytes.Buffer
-	separator := ""
-	if c.json {
-		// Write the start of the object. The items are appended one at a time.
-		out.Items = []item{}
-		_ = terminal.PrintJSON(&b, out)
-		b.Truncate(b.Len() - len("]}\n"))
-	}
-	for {
-		b.Grow(kvBytes(page.Kvs) + len("\t\n")*len(page.Kvs))
-		for _, kv := range page.Kvs {
-			if c.json {
-				b.WriteString(separator)
-				_ = terminal.PrintJSON(&b, itemOf(kv))
-				b.Truncate(b.Len() - len("\n"))
-				separator = ","
-			} else {
-				line := append(appendEscaped(b.AvailableBuffer(), kv.Key), '\t')
-				b.Write(append(appendEscaped(line, kv.Value), '\n'))
-			}
-		}
-		done := c.limit > 0 || !pages.more() || c.request.Method == http.MethodHead
-		if done && c.json {
-			b.WriteString("]}\n")
-		}
-		_ = control.SetWriteDeadline(time.Now().Add(pageWriteTimeout))
-		if _, err := c.Write(b.Bytes()); err != nil || done {
-			return nil // the listing is complete, or the client has disconnected
-		}
-		b.Reset()
-		var err error
-		if page, err = pages.read(); err != nil {
-			// The status has been sent, so aborting the connection is the only way to signal that
-			// the listing is incomplete.
-			panic(http.ErrAbortHandler)
-		}
-	}
+// listWriter writes one listing.
+type listWriter struct {
+	*call
+	buffer   bytes.Buffer
+	memory   *budget.Stream // for buffer
+	hasBegun bool           // the headers have been set
+	hasItems bool
+	// pageBytes is the amount that has been written since the write deadline was set.
+	pageBytes int
 }
 
-// pager reads a range page by page at a fixed revision.
-type pager struct {
-	call *call
-	next *pb.RangeRequest
-	left int64             // maximum number of keys still to read; 0 for no limit
-	size int64             // maximum number of keys in the next page
-	head *pb.RangeResponse // the revision and the total count; nil before the first read
-	last *pb.RangeResponse
-}
+// errListFull stops reading once a listing needs no further keys.
+var errListFull = errors.New("the listing is full")
 
-// more reports whether there is another page to read.
-func (p *pager) more() bool { return p.last.More && (p.call.limit == 0 || p.left > 0) }
-
-func (p *pager) read() (*pb.RangeResponse, error) {
-	first := p.head == nil
-	if first {
-		if err := p.begin(); err != nil {
-			return nil, err
-		}
-	}
-	resp, err := p.readPage()
-	if first && p.call.rev == 0 && errors.Is(err, store.ErrCompacted) {
-		// The chosen revision has just been compacted. Any newer revision is equally valid.
-		if p.next.Revision, err = 0, p.begin(); err != nil {
-			return nil, err
-		}
-		resp, err = p.readPage()
-	}
-	if err != nil {
-		return nil, err
-	}
-	p.last = resp
-	if p.call.limit > 0 {
-		p.left -= int64(len(resp.Kvs))
-	}
-	if n := len(resp.Kvs); n > 0 {
-		p.next.Key = append(slices.Clone(resp.Kvs[n-1].Key), 0)
-	}
-	return resp, nil
-}
-
-// begin determines the revision at which all pages are read.
-func (p *pager) begin() (err error) {
-	p.head, err = p.call.member.Keys.Range(p.call.request.Context(), &pb.RangeRequest{
-		Key: p.next.Key, RangeEnd: p.next.RangeEnd, Revision: p.next.Revision,
-		Serializable: p.call.stale, CountOnly: true,
+func (w *listWriter) run(key, end []byte) error {
+	// The revision and the count precede the keys, but a stream reports them only at its end.
+	head, err := w.member.Keys.Range(w.request.Context(), &pb.RangeRequest{
+		Key: key, RangeEnd: end, Revision: w.rev, Serializable: w.stale, CountOnly: true,
 	})
 	if err != nil {
 		return err
 	}
-	// This member has applied that revision, so the pages can be read locally.
-	p.next.Revision, p.next.Serializable = cmp.Or(p.next.Revision, p.head.Header.Revision), true
+	// This member has applied that revision, so the keys can be read locally.
+	req := &pb.RangeRequest{
+		Key: key, RangeEnd: end, Revision: cmp.Or(w.rev, head.Header.Revision), Serializable: true,
+		Limit: min(w.limit, maxListed),
+	}
+	out := listing{Revision: head.Header.Revision, Count: head.Count}
+	if w.limit > 0 {
+		err = w.writeLimited(req, out)
+	} else {
+		err = w.read(req, func(kvs []*mvccpb.KeyValue) error {
+			if !w.hasBegun {
+				w.begin(out)
+			}
+			err := w.writePairs(kvs)
+			if err == nil && w.request.Method == http.MethodHead {
+				return errListFull // the first chunk gives a short listing its Content-Length
+			}
+			return err
+		})
+	}
+	if err != nil {
+		return err
+	}
+	if w.json {
+		w.buffer.WriteString("]}\n")
+	}
+	return w.flush()
+}
+
+// read passes the pairs of req to visit, in at least one chunk, until visit returns errListFull.
+func (w *listWriter) read(req *pb.RangeRequest, visit func([]*mvccpb.KeyValue) error) error {
+	err := w.member.Keys.RangeStream(w.request.Context(), req,
+		func(resp *pb.RangeStreamResponse) error { return visit(resp.RangeResponse.Kvs) })
+	if errors.Is(err, errListFull) {
+		return nil
+	}
+	return err
+}
+
+// writeLimited reads all pairs before it writes any, because the headers report a truncation.
+func (w *listWriter) writeLimited(req *pb.RangeRequest, out listing) error {
+	ctx := w.request.Context()
+	var all []*mvccpb.KeyValue
+	size := 0
+	err := w.read(req, func(kvs []*mvccpb.KeyValue) error {
+		if err := budget.FromContext(ctx).Use(ctx, int64(kvBytes(kvs))); err != nil {
+			return err
+		}
+		for _, kv := range kvs {
+			kv.Value = bytes.Clone(kv.Value)
+		}
+		all = append(all, kvs...)
+		size += kvBytes(kvs)
+		if size >= maxListedBytes {
+			return errListFull
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	out.More = int64(len(all)) < out.Count
+	if out.More {
+		out.Next = w.next(all[len(all)-1].Key, req.Revision)
+		w.Header().Set("X-Kvorum-More", "true")
+		w.Header().Set("Link", "<"+out.Next+`>; rel="next"`)
+	}
+	w.begin(out)
+	return w.writePairs(all)
+}
+
+// begin sets the headers, and buffers what precedes the first pair.
+func (w *listWriter) begin(out listing) {
+	w.hasBegun = true
+	w.setRevision(out.Revision)
+	w.Header().Set("X-Kvorum-Count", strconv.FormatInt(out.Count, 10))
+	if !w.json {
+		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	out.Items = []item{}
+	_ = terminal.PrintJSON(&w.buffer, out)
+	w.buffer.Truncate(w.buffer.Len() - len("]}\n"))
+}
+
+func (w *listWriter) writePairs(kvs []*mvccpb.KeyValue) error {
+	b := &w.buffer
+	for _, kv := range kvs {
+		if w.json {
+			if w.hasItems {
+				b.WriteByte(',')
+			}
+			_ = terminal.PrintJSON(b, itemOf(kv))
+			b.Truncate(b.Len() - len("\n"))
+		} else {
+			b.Grow(len(kv.Key) + len(kv.Value) + len("\t\n"))
+			line := append(appendEscaped(b.AvailableBuffer(), kv.Key), '\t')
+			b.Write(append(appendEscaped(line, kv.Value), '\n'))
+		}
+		w.hasItems = true
+		if b.Len() < listBufferBytes {
+			continue
+		}
+		if err := w.flush(); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
-// listCopies estimates the memory needed to encode and write a page, as a multiple of its size.
-const listCopies = 3
+func (w *listWriter) flush() error {
+	w.memory.GrowTo(int64(w.buffer.Cap()))
+	if w.pageBytes == 0 || w.pageBytes >= listPageBytes {
+		w.pageBytes = 0
+		w.setWriteDeadline(time.Now().Add(pageWriteTimeout))
+	}
+	w.pageBytes += w.buffer.Len()
+	_, err := w.Write(w.buffer.Bytes())
+	w.buffer.Reset()
+	return err
+}
 
-// errPageFull stops reading a page that has reached listPageBytes.
-var errPageFull = errors.New("the page is full")
+func (w *listWriter) close() {
+	w.memory.End()
+	w.setWriteDeadline(time.Time{}) // the connection may be reused
+}
 
-func (p *pager) readPage() (*pb.RangeResponse, error) {
-	p.next.Limit = max(p.size, listPage)
-	if p.left > 0 {
-		p.next.Limit = min(p.left, p.next.Limit)
-	}
-	page := &pb.RangeResponse{Header: p.head.Header, Count: p.head.Count}
-	size := 0
-	ctx := p.call.request.Context()
-	memory := budget.FromContext(ctx)
-	if p.call.limit == 0 { // the previous page has been written
-		memory.Release()
-	}
-	err := p.call.member.Keys.RangeStream(ctx, p.next,
-		func(resp *pb.RangeStreamResponse) error {
-			chunk := resp.RangeResponse
-			if err := memory.Use(ctx, listCopies*int64(kvBytes(chunk.Kvs))); err != nil {
-				return err
-			}
-			for _, kv := range chunk.Kvs {
-				kv.Value = bytes.Clone(kv.Value)
-			}
-			page.Kvs = append(page.Kvs, chunk.Kvs...)
-			if page.More = chunk.More; chunk.Header != nil {
-				return nil // the last chunk
-			}
-			if size += kvBytes(chunk.Kvs); size >= listPageBytes {
-				page.More = true
-				return errPageFull
-			}
-			return nil
-		})
-	if err != nil && !errors.Is(err, errPageFull) {
-		return nil, err
-	}
-	p.size = min(2*int64(len(page.Kvs)), maxListPage)
-	return page, nil
+func (w *listWriter) setWriteDeadline(at time.Time) {
+	// This fails harmlessly if there is no connection, as in some tests.
+	_ = http.NewResponseController(w.ResponseWriter).SetWriteDeadline(at)
 }
 
 func kvBytes(kvs []*mvccpb.KeyValue) (n int) {

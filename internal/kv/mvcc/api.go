@@ -105,6 +105,10 @@ const (
 	ValueSizes = record.ValueSizes
 )
 
+// MaxBatchBytes limits the output that each goroutine of EncodeChanges holds, except for its last
+// revision.
+const MaxBatchBytes = record.MaxBatchBytes
+
 // EncodeChanges calls encode for every stored revision, on up to readers goroutines. It passes the
 // output to visit in revision order.
 func EncodeChanges(

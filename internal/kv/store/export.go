@@ -124,6 +124,11 @@ func (e *Export) EncodeChanges(
 	return e.view.check(mvcc.EncodeChanges(e.view.snap.Reader, detail, readers, encode, visit))
 }
 
+// EncodeChangesBytes estimates the memory of EncodeChanges, given that for one revision.
+func EncodeChangesBytes(revisionBytes int64) int64 {
+	return int64(Options{}.readers()) * (mvcc.MaxBatchBytes + revisionBytes)
+}
+
 // Leases calls visit for every lease, in ascending order of unsigned ID. Attached keys are not
 // included: each key records its own lease.
 func (e *Export) Leases(visit func(lease.Lease) error) error {

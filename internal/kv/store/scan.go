@@ -17,6 +17,9 @@ const (
 	largeRangeShare    = 4
 )
 
+// minStreamedBytes is the memory of a response below which sending it while it is read saves none.
+const minStreamedBytes = 512 << 10
+
 // RangeSender sends the response to a large range while its values are read. resp is the response
 // without the key-value pairs. scan is valid until the function returns.
 type RangeSender func(resp *pb.RangeResponse, scan *mvcc.Scan) error
@@ -37,6 +40,8 @@ func (r *keyReader) RangeOrSend(
 	defer r.db.endRead(g, &err)
 	memory := budget.FromContext(ctx)
 	largeBytes := min(maxBuiltRangeBytes, memory.Max()/largeRangeShare)
+	// Slow readers can hold the memory for minutes, so a range does not wait for more than it must.
+	largeBytes = min(largeBytes, max(memory.Free(), minStreamedBytes))
 	if g.state.RangeBytes(req, largeBytes) <= largeBytes {
 		// The estimate does not include superseded values, so the range may still not fit.
 		built, rangeErr := r.Range(ctx, req)

@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/request"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/budget"
 )
 
 // FormerEtcd describes the older etcd release whose rules the cluster keeps.
@@ -83,6 +84,12 @@ func (s *Snapshots) Snapshot(
 
 // ownSnapshot streams this member's database. It performs no authorization.
 func (s *Snapshots) ownSnapshot(ctx context.Context, send snapshotSender) error {
+	// The wait precedes the export, which pins files on disk.
+	memory, inBatches, err := s.reserveMemory(ctx)
+	if err != nil {
+		return err
+	}
+	defer memory.End()
 	unconfirmed := s.Local.Status().Unconfirmed // first, because the number only falls
 	marked := func(piece *pb.SnapshotResponse) error {
 		setUnconfirmed(piece, unconfirmed)
@@ -96,15 +103,45 @@ func (s *Snapshots) ownSnapshot(ctx context.Context, send snapshotSender) error 
 	if !view.Position().Config.Contains(s.Local.ID()) {
 		return errors.Join(local.ErrJoining, view.Close())
 	}
-	return errors.Join(s.sendSnapshot(ctx, view, marked), view.Close())
+	return errors.Join(s.sendSnapshot(ctx, view, inBatches, marked), view.Close())
+}
+
+const (
+	// snapshotBufferBytes estimates the buffers of a download that do not depend on the values.
+	snapshotBufferBytes = 3 << 19
+	// snapshotValueCopies counts the copies of a value: as stored, expanded and encoded.
+	snapshotValueCopies = 3
+	// A download reads in batches if that takes at most 1/batchesShare of the response budget.
+	batchesShare = 4
+)
+
+// reserveMemory waits for the memory of a download. Reading several batches of revisions at once is
+// faster than reading one revision at a time, but takes too much of a small budget.
+func (s *Snapshots) reserveMemory(
+	ctx context.Context,
+) (memory *budget.Stream, inBatches bool, err error) {
+	responses := s.Admission.Budgets.Responses
+	// The call's own reservation would not do, because a call from a peer has none.
+	reservation := responses.NewReservationFor(auth.CallerFrom(ctx).Client.Host(), 1)
+	valueBytes := snapshotValueCopies * int64(s.Local.MaxRequestBytes())
+	readingBytes := store.EncodeChangesBytes(valueBytes)
+	inBatches = readingBytes <= responses.Limit()/batchesShare
+	if !inBatches {
+		readingBytes = valueBytes
+	}
+	memory, err = reservation.BeginStream(ctx, snapshotBufferBytes+readingBytes)
+	return memory, inBatches, err
 }
 
 func (s *Snapshots) sendSnapshot(
-	ctx context.Context, view *store.Export, send func(*pb.SnapshotResponse) error,
+	ctx context.Context, view *store.Export, inBatches bool, send snapshotSender,
 ) error {
 	started := time.Now()
 	state := restore.SnapshotState(ctx, view, s.Supported.MajorMinor().String(),
 		local.StorageVersion)
+	if !inBatches {
+		state.Batches, state.SizeBatches = nil, nil
+	}
 	state.Features.Cluster = s.Local.ClusterID()
 	if s.FormerEtcd != nil {
 		state.Features.EtcdRelease = s.FormerEtcd.SnapshotRelease()

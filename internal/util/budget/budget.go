@@ -44,6 +44,7 @@ type shared struct {
 	// larger than the budget takes half of the budget, and the rest from spare.
 	spare   *Budget
 	pressed atomic.Bool
+	hosts   hosts
 
 	mu         sync.Mutex
 	released   chan struct{} // closed when bytes are released; nil if nothing waits
@@ -54,6 +55,7 @@ type shared struct {
 // New returns the first account of a budget of limitBytes.
 func New(limitBytes int64) *Budget {
 	b := &Budget{shared: &shared{reclaimers: map[*Budget]func(){}}}
+	b.hosts.byName = map[string]holding{}
 	b.Resize(limitBytes)
 	return b
 }
@@ -167,7 +169,7 @@ func (b *Budget) Admits(heldBytes int64) bool {
 // and higher still for an account that holds little.
 func (b *Budget) limitFor(heldBytes int64) int64 {
 	switch limit := b.Limit(); {
-	case max(b.Held(), heldBytes) <= limit/16:
+	case max(b.Held(), heldBytes) <= limit/lightShare:
 		return limit + limit/3
 	case heldBytes <= SmallBytes:
 		return limit + limit/4
@@ -185,12 +187,11 @@ func LimitWait(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, maxWait, ErrExhausted)
 }
 
-// tryAcquire takes n bytes for a request that holds totalBytes afterward.
-func (b *Budget) tryAcquire(n, totalBytes int64) bool {
-	for limit := b.limitFor(totalBytes); ; {
+// tryAcquire takes n bytes, unless the budget's use would then exceed limit.
+func (b *Budget) tryAcquire(n, limit int64) bool {
+	for {
 		used := b.used.Load()
 		if used+n > limit {
-			b.reportShortage()
 			return false
 		}
 		if b.used.CompareAndSwap(used, used+n) {
@@ -200,21 +201,20 @@ func (b *Budget) tryAcquire(n, totalBytes int64) bool {
 	}
 }
 
-// acquire is like tryAcquire, but waits for memory for as long as LimitWait allows.
-func (b *Budget) acquire(ctx context.Context, n, totalBytes int64) error {
-	if b.tryAcquire(n, totalBytes) {
+// acquire calls try, which takes memory, until it succeeds or ctx is done.
+func (b *Budget) acquire(ctx context.Context, try func() bool) error {
+	if try() {
 		return nil
 	}
 	b.waiters.Add(1)
 	defer b.waiters.Add(-1)
-	ctx, cancel := LimitWait(ctx)
-	defer cancel()
 	retry := time.Tick(reclaimInterval) // a holder may have stalled in the meantime
 	for {
 		released := b.nextRelease()
-		if b.tryAcquire(n, totalBytes) {
+		if try() {
 			return nil
 		}
+		b.reportShortage()
 		select {
 		case <-released:
 		case <-retry:
@@ -222,6 +222,21 @@ func (b *Budget) acquire(ctx context.Context, n, totalBytes int64) error {
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// take calls try, which takes memory. If mayWait is set, it retries for as long as LimitWait
+// allows.
+func (b *Budget) take(ctx context.Context, mayWait bool, try func() bool) error {
+	if try() {
+		return nil
+	}
+	if !mayWait {
+		b.reportShortage()
+		return ErrExhausted
+	}
+	ctx, cancel := LimitWait(ctx)
+	defer cancel()
+	return b.acquire(ctx, try)
 }
 
 func (b *Budget) nextRelease() <-chan struct{} {

@@ -7,7 +7,7 @@ const (
 	maxOptionalBytes = 64 << 20
 )
 
-// TakeOptional charges n bytes that only make a request faster, if the budget is mostly unused. It
+// TakeOptional charges n bytes that only make a stream faster, if the budget is mostly unused. It
 // never waits. If ok is true, the caller must call release once; Release does not free these bytes.
 func (r *Reservation) TakeOptional(n int64) (release func(), ok bool) {
 	if r == nil {
@@ -17,6 +17,6 @@ func (r *Reservation) TakeOptional(n int64) (release func(), ok bool) {
 	if b.UnderPressure() || b.Used()+n > min(b.Limit()/optionalShare, maxOptionalBytes) {
 		return nil, false
 	}
-	b.Add(n)
-	return func() { b.Add(-n) }, true
+	r.addStreaming(holding{streamBytes: n})
+	return func() { r.addStreaming(holding{streamBytes: -n}) }, true
 }

@@ -14,6 +14,7 @@ import (
 type Reservation struct {
 	budget *Budget
 	factor int64
+	host   string
 
 	mu       sync.Mutex
 	held     int64 // taken from the budget
@@ -24,7 +25,20 @@ type Reservation struct {
 // NewReservation returns an empty reservation in which each byte counts factor times,
 // for requests whose data is copied or re-encoded.
 func (b *Budget) NewReservation(factor int64) *Reservation {
-	return &Reservation{budget: b, factor: factor}
+	return b.NewReservationFor("", factor)
+}
+
+// NewReservationFor is like NewReservation for the request of a client host.
+func (b *Budget) NewReservationFor(host string, factor int64) *Reservation {
+	return &Reservation{budget: b, factor: factor, host: host}
+}
+
+// Free returns the bytes that the budget has left for the request at present.
+func (r *Reservation) Free() int64 {
+	if r == nil {
+		return math.MaxInt64
+	}
+	return max(r.budget.Limit()-r.budget.Used(), 0) / r.factor
 }
 
 // Max returns the most bytes that the request can ever use.
@@ -88,28 +102,23 @@ func (r *Reservation) reserveLocked(ctx context.Context, n int64) error {
 		held = max(r.held, r.budget.Limit()/2)
 	}
 	mayWait := r.held <= SmallBytes
-	if err := take(ctx, r.budget.spare, total-held-r.borrowed, total, mayWait); err != nil {
-		return err
-	}
-	if err := take(ctx, r.budget, held-r.held, total, mayWait); err != nil {
-		if more := total - held - r.borrowed; more > 0 {
-			r.budget.spare.Add(-more)
+	spare, borrowing := r.budget.spare, total-held-r.borrowed
+	if borrowing != 0 {
+		borrow := func() bool { return spare.tryAcquire(borrowing, spare.limitFor(total)) }
+		if err := spare.take(ctx, mayWait, borrow); err != nil {
+			return err
 		}
-		return err
+	}
+	if held != r.held {
+		grow := func() bool { return r.budget.tryGrow(r.host, r.held, held, total) }
+		if err := r.budget.take(ctx, mayWait, grow); err != nil {
+			if borrowing > 0 {
+				spare.Add(-borrowing)
+			}
+			return err
+		}
 	}
 	r.held, r.borrowed = held, total-held
-	return nil
-}
-
-// take takes n bytes from b, if n is not 0, for a request that holds totalBytes afterward.
-func take(ctx context.Context, b *Budget, n, totalBytes int64, mayWait bool) error {
-	switch {
-	case n == 0:
-	case mayWait:
-		return b.acquire(ctx, n, totalBytes)
-	case !b.tryAcquire(n, totalBytes):
-		return ErrExhausted
-	}
 	return nil
 }
 
@@ -121,6 +130,7 @@ func (r *Reservation) Overdraw(n int64) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.budget.hosts.add(r.host, growth(r.held, r.held+n*r.factor))
 	r.budget.Add(n * r.factor)
 	r.held += n * r.factor
 	r.used += n * r.factor
@@ -134,6 +144,7 @@ func (r *Reservation) Release() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.held > 0 {
+		r.budget.hosts.add(r.host, growth(r.held, 0))
 		r.budget.Add(-r.held)
 	}
 	if r.borrowed > 0 {

@@ -19,9 +19,6 @@ import (
 )
 
 const (
-	// scanBufferBytes is the memory that a Scan is charged for the values and buffers of its
-	// consumer.
-	scanBufferBytes = 512 << 10
 	// A part has Limits.StepBytes / stepBytesPerKey keys, usually 8,192, so that it shrinks with
 	// the memory of the index. It has fewer if their average length exceeds listedKeyBytes.
 	stepBytesPerKey = 8
@@ -52,19 +49,22 @@ type Scan struct {
 	part *selection
 	// values holds the values that were loaded since it was last emptied.
 	values []byte
+	// memory covers the part and the consumer's buffers. It is nil if the consumer is no client.
+	memory *scanMemory
 	// releaseWide, if set, returns the additional memory that wideScale takes.
 	releaseWide func()
 }
 
-// Scan selects the same keys as Range, for a request that satisfies CanScan. It charges its buffers
-// to the budget.Reservation in ctx. The caller must close the result.
+// Scan selects the same keys as Range, for a request that satisfies CanScan. It waits until the
+// budget.Reservation in ctx has memory for a stream. The caller must close the result.
 func (rd *Reader) Scan(ctx context.Context, req *pb.RangeRequest) (*Scan, error) {
-	return rd.openScan(ctx, req, scanBufferBytes)
+	return rd.openScan(ctx, req, scanChunkBytes)
 }
 
-// openScan is Scan for a consumer whose own buffers take bufferBytes.
+// openScan is Scan for a consumer that sends the pairs to a client whenever it has chunkBytes of
+// them. chunkBytes is 0 for a consumer that neither collects pairs nor waits for a client.
 func (rd *Reader) openScan(
-	ctx context.Context, req *pb.RangeRequest, bufferBytes int64,
+	ctx context.Context, req *pb.RangeRequest, chunkBytes int64,
 ) (*Scan, error) {
 	o := optionsOf(req)
 	if !o.plan().scannable() {
@@ -76,14 +76,14 @@ func (rd *Reader) openScan(
 	scan := &Scan{
 		pinned: pinned, iv: index.IntervalOf(req.Key, req.RangeEnd), descending: o.descends(),
 	}
-	if err := scan.open(ctx, &o, bufferBytes); err != nil {
+	if err := scan.open(ctx, &o, chunkBytes); err != nil {
 		return nil, errors.Join(err, snapshot.Close())
 	}
 	return scan, nil
 }
 
 // open counts the keys, and reserves the memory for one part of them.
-func (s *Scan) open(ctx context.Context, o *options, bufferBytes int64) (err error) {
+func (s *Scan) open(ctx context.Context, o *options, chunkBytes int64) (err error) {
 	s.part, err = s.pinned.newSelection(o)
 	if err != nil {
 		return err
@@ -104,7 +104,12 @@ func (s *Scan) open(ctx context.Context, o *options, bufferBytes int64) (err err
 	}
 	partBytes := min(s.Count, s.partKeys()) * bytesEach
 	memory := budget.FromContext(ctx)
-	if err := memory.Reserve(ctx, partBytes+bufferBytes); err != nil {
+	if chunkBytes == 0 {
+		err = memory.Reserve(ctx, partBytes)
+	} else {
+		s.memory, err = s.beginStream(ctx, partBytes, chunkBytes)
+	}
+	if err != nil {
 		return err
 	}
 	if s.keys > wideScale*s.partKeys() && !s.part.noValues {
@@ -265,6 +270,7 @@ func (s *Scan) eachPair(ctx context.Context, visit func(*mvccpb.KeyValue) error)
 			if err != nil {
 				return err
 			}
+			s.memory.add(kv)
 			if err := visit(kv); err != nil {
 				return err
 			}
@@ -325,6 +331,7 @@ func (s *Scan) allocate(n int) []byte {
 // would not affect the pairs that have been read.
 func (s *Scan) Close() {
 	_ = s.pinned.snapshot.Close()
+	s.memory.end()
 	if s.releaseWide != nil {
 		s.releaseWide()
 	}

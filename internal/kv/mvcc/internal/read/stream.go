@@ -24,7 +24,7 @@ func (rd *Reader) Stream(
 		}
 		return r.sendChunks(chunkBytes, send)
 	}
-	scan, err := rd.openScan(ctx, req, 0)
+	scan, err := rd.openScan(ctx, req, int64(chunkBytes))
 	if err != nil {
 		return err
 	}

@@ -19,9 +19,9 @@ const (
 	// span costs a seek, and restarts Pebble's readahead.
 	spanBytes   = 1 << 20
 	spanRecords = 8192
-	// maxBatchBytes limits the buffer of a reader, except for its last record. A span with more
+	// MaxBatchBytes limits the buffer of a reader, except for its last record. A span with more
 	// output is delivered in several batches.
-	maxBatchBytes = 2 * spanBytes
+	MaxBatchBytes = 2 * spanBytes
 	// The first span has firstSpanRevisions main revisions. A later one has at most maxSpanGrowth
 	// times those of an earlier one, because the next revisions may be denser.
 	firstSpanRevisions = 1
@@ -54,7 +54,7 @@ type Batch struct {
 // EndRecord must follow the output of each record. After an error, the reader must stop.
 func (b *Batch) EndRecord() error {
 	b.records++
-	if len(b.Bytes) < maxBatchBytes {
+	if len(b.Bytes) < MaxBatchBytes {
 		return nil
 	}
 	return b.deliver()

@@ -45,7 +45,7 @@ func unevenHistory(t *testing.T) (pebbledb.DB, [][]byte) {
 // TestBatchesEndAtTheFirstError checks that visit receives all records before a failure, in order
 // and in batches of a limited size, and none after it.
 func TestBatchesEndAtTheFirstError(t *testing.T) {
-	const copies = 100 // the output of the large transaction then exceeds maxBatchBytes
+	const copies = 100 // the output of the large transaction then exceeds MaxBatchBytes
 	db, keys := unevenHistory(t)
 	all, failure := Span{To: math.MaxInt64}, errors.New("failure")
 	for _, readers := range []int{0, 1, 4} {
@@ -61,7 +61,7 @@ func TestBatchesEndAtTheFirstError(t *testing.T) {
 			}
 			visited := 0
 			err := InBatches(db.Reader, all, readers, read, func(b []byte) error {
-				if len(b) > maxBatchBytes+copies*KeyBytes {
+				if len(b) > MaxBatchBytes+copies*KeyBytes {
 					return errors.New("the batch is too large")
 				}
 				for ; len(b) > 0; b = b[copies*KeyBytes:] {
