@@ -3,7 +3,6 @@ package host
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"net"
 	"net/http"
@@ -129,19 +128,8 @@ func (m *Member) serveHTTP(l net.Listener, h http.Handler) *http.Server {
 	return s
 }
 
-// newHTTPServer returns a server that sets Request.TLS, although the port has done the handshake.
 func newHTTPServer(h http.Handler) *http.Server {
-	type stateKey struct{}
-	return &http.Server{
-		ReadHeaderTimeout: readHeaderTimeout,
-		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
-			return context.WithValue(ctx, stateKey{}, portmux.State(conn))
-		},
-		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			r.TLS = r.Context().Value(stateKey{}).(*tls.ConnectionState)
-			h.ServeHTTP(w, r)
-		}),
-	}
+	return portmux.ConfigureHTTP(&http.Server{Handler: h, ReadHeaderTimeout: readHeaderTimeout})
 }
 
 func (m *Member) logServeError(err error) {

@@ -126,9 +126,9 @@ func startServers(
 			log),
 		etcdhttp.NewServer(listeners.peerGate.handler(member.PeerHandler(peerHandler)), log)
 	example := rest.NewRaftexample(rest.MemberOf(member))
-	plain := rest.NewServer(etcdhttp.Guard(pages, d.guards.http.Limit(example)), log)
-	plain.Handler = d.writes.Track(plain.Handler)
-	plain.Handler, d.monitoring = gate.handler(plain.Handler, d.guards.join), monitoring.Handler
+	guarded := d.writes.Track(etcdhttp.Guard(pages, d.guards.http.Limit(example)))
+	plain := rest.NewServer(gate.handler(guarded, d.guards.join), log)
+	d.monitoring = monitoring.Handler
 	d.https = []*http.Server{client, monitoring, peer, plain}
 	for _, p := range listeners.clientPorts {
 		d.serve(p.GRPC(), d.grpc.Serve)

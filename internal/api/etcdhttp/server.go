@@ -1,10 +1,7 @@
 package etcdhttp
 
 import (
-	"context"
-	"crypto/tls"
 	"log/slog"
-	"net"
 	"net/http"
 	"time"
 
@@ -32,31 +29,15 @@ func NewServer(handler http.Handler, log *slog.Logger) *http.Server {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
 	protocols.SetUnencryptedHTTP2(true)
-	return &http.Server{
-		Handler: withTLSState(withDrain(withFailover(handler))), ReadHeaderTimeout: headerTimeout,
+	return portmux.ConfigureHTTP(&http.Server{
+		Handler: withDrain(withFailover(handler)), ReadHeaderTimeout: headerTimeout,
 		MaxHeaderBytes: maxHeaderBytes, IdleTimeout: idleTimeout,
 		Protocols: protocols,
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams: maxHTTP2Streams, MaxReceiveBufferPerStream: streamWindowBytes,
 			MaxReceiveBufferPerConnection: connWindowBytes,
 		},
-		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug), // these are client errors
-		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
-			return context.WithValue(closeOnDrain(ctx, conn), stateKey{}, portmux.State(conn))
-		},
-	}
-}
-
-// stateKey is the context key for the *tls.ConnectionState of a request's connection.
-type stateKey struct{}
-
-// withTLSState sets Request.TLS for connections whose TLS handshake was done by portmux.
-func withTLSState(handler http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if state, _ := r.Context().Value(stateKey{}).(*tls.ConnectionState); state != nil &&
-			r.TLS == nil {
-			r.TLS = state
-		}
-		handler.ServeHTTP(w, r)
+		ErrorLog:    slog.NewLogLogger(log.Handler(), slog.LevelDebug), // these are client errors
+		ConnContext: closeOnDrain,
 	})
 }

@@ -10,10 +10,12 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/net/http2"
 
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
@@ -122,7 +124,7 @@ func Split(listener net.Listener, cfg Config) *Port {
 func (p *Port) GRPC() net.Listener { return p.grpc }
 
 // HTTP returns the listener for HTTP/1.1, and with OnlyHTTP also for HTTP/2. The HTTP server treats
-// its connections as plaintext.
+// its connections as plaintext; see ConfigureHTTP.
 func (p *Port) HTTP() net.Listener { return p.http }
 
 // Marked returns the listener for connections that start with Config.Mark. The mark is stripped
@@ -237,6 +239,10 @@ func (p *Port) classify(raw net.Conn) (net.Conn, func(net.Conn), error) {
 		}
 	}
 	if p.cfg.Protocols == OnlyHTTP {
+		// net/http recognizes the negotiated HTTP/2 only on a bare *tls.Conn.
+		if s := State(conn); s == nil || s.NegotiatedProtocol != http2.NextProtoTLS {
+			conn = &replayConn{Conn: conn}
+		}
 		return conn, p.http.deliver, nil
 	}
 	prefix, v, err := sniff(conn)
@@ -389,6 +395,17 @@ func (h *subListener) Addr() net.Addr { return h.addr }
 type replayConn struct {
 	net.Conn
 	buffered []byte
+	// unfinished is set while a regular close would pass for the end of a response.
+	unfinished atomic.Bool
+}
+
+// Close closes the connection, or resets it in the middle of a response.
+func (c *replayConn) Close() error {
+	if c.unfinished.Load() {
+		netutil.Reset(c.Conn)
+		return nil
+	}
+	return c.Conn.Close()
 }
 
 // Read returns the buffered bytes first.

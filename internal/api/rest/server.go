@@ -4,6 +4,8 @@ import (
 	"log/slog"
 	"net/http"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/api/portmux"
 )
 
 // Connection limits.
@@ -17,9 +19,9 @@ const (
 
 // NewServer returns an HTTP server for handler with this package's connection limits.
 func NewServer(handler http.Handler, log *slog.Logger) *http.Server {
-	return &http.Server{
+	return portmux.ConfigureHTTP(&http.Server{
 		Handler: handler, ReadHeaderTimeout: headerTimeout, MaxHeaderBytes: maxHeaderBytes,
 		IdleTimeout: idleTimeout,
 		ErrorLog:    slog.NewLogLogger(log.Handler(), slog.LevelWarn),
-	}
+	})
 }

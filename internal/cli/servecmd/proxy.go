@@ -122,6 +122,9 @@ func (g *proxy) forward(ctx context.Context, client net.Conn) {
 		return
 	}
 	defer member.Close()
+	// A response over HTTP/1.0 ends with its connection. Unless the member has closed that, the
+	// client must see an error.
+	netutil.ResetOnClose(client, true)
 	defer context.AfterFunc(ctx, func() {
 		client.Close()
 		member.Close()
@@ -137,6 +140,7 @@ func (g *proxy) forward(ctx context.Context, client net.Conn) {
 func copyOneWay(dst, src net.Conn) {
 	_, err := io.Copy(dst, src)
 	if half, ok := dst.(*net.TCPConn); ok && err == nil {
+		netutil.ResetOnClose(dst, false)
 		err = half.CloseWrite()
 	}
 	if err != nil {

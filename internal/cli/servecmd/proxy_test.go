@@ -7,6 +7,8 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // TestGateway connects clients through a gateway while one of its members is down.
@@ -75,5 +77,40 @@ func TestGateway(t *testing.T) {
 	cancel()
 	if err := <-ended; err != nil {
 		t.Errorf("Serve returned %v", err)
+	}
+}
+
+// A member resets the connection of a response over HTTP/1.0 that it has cut off.
+func TestProxyPassesOnAReset(t *testing.T) {
+	listen := func() net.Listener {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { l.Close() })
+		return l
+	}
+	member, l := listen(), listen()
+	g, err := newProxy([]string{member.Addr().String()}, time.Minute, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	go func() { _ = g.Serve(t.Context(), l) }()
+	client, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	served, err := member.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, _ = io.WriteString(served, "half")
+	if _, err := io.ReadFull(client, make([]byte, len("half"))); err != nil {
+		t.Fatal(err)
+	}
+	netutil.Reset(served)
+	if _, err := io.ReadAll(client); err == nil {
+		t.Error("the client saw a regular end")
 	}
 }

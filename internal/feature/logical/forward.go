@@ -1,7 +1,6 @@
 package logical
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -19,6 +18,7 @@ import (
 	"net/url"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/api/portmux"
@@ -163,7 +163,16 @@ func dialMarked(ctx context.Context, dialer net.Dialer, address string) (net.Con
 
 // pipe copies in both directions until the member at peerURL closes the connection.
 func (f *forwarder) pipe(client, member net.Conn, peerURL string) {
-	closeBoth := func() { _, _ = client.Close(), member.Close() }
+	// A response over HTTP/1.0 ends with its connection. Unless the member has closed that, the
+	// client must see an error.
+	var hasEnded atomic.Bool
+	netutil.ResetOnClose(client, true)
+	closeBoth := func() {
+		if !hasEnded.Load() {
+			netutil.Reset(client)
+		}
+		_, _ = client.Close(), member.Close()
+	}
 	defer closeBoth()
 	defer context.AfterFunc(f.ctx, func() {
 		time.AfterFunc(f.requestDrain(peerURL), closeBoth)
@@ -171,25 +180,33 @@ func (f *forwarder) pipe(client, member net.Conn, peerURL string) {
 	var sending sync.WaitGroup
 	sending.Go(func() {
 		// A client may close its side and still wait for the response.
-		if copyAndCloseWrite(member, client) != nil {
+		if relay(member, client) != nil || closeWrite(member) != nil {
 			closeBoth()
 		}
 	})
+	if relay(client, member) == nil {
+		hasEnded.Store(true)
+		netutil.ResetOnClose(client, false)
+	}
 	// Closing a socket with unread data resets it, which would discard the last responses.
-	if copyAndCloseWrite(client, member) != nil {
+	if !hasEnded.Load() || closeWrite(client) != nil {
 		closeBoth()
 	}
 	defer time.AfterFunc(forwardCloseTimeout, closeBoth).Stop()
 	sending.Wait()
 }
 
-func copyAndCloseWrite(to io.Writer, from io.Reader) error {
+func relay(to io.Writer, from io.Reader) error {
 	_, err := io.CopyBuffer(struct{ io.Writer }{to}, struct{ io.Reader }{from},
 		make([]byte, forwardBufferBytes))
-	if half, ok := to.(interface{ CloseWrite() error }); ok && err == nil {
+	return err
+}
+
+func closeWrite(conn net.Conn) error {
+	if half, ok := conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}
-	return cmp.Or(err, errors.ErrUnsupported)
+	return errors.ErrUnsupported
 }
 
 // requestDrain requests a peer, once, to drain the connections that this machine has forwarded to

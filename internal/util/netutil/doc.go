@@ -6,6 +6,11 @@
 // Their errors point out common mistakes, such as an IPv6 address without brackets. They perform no
 // DNS lookups.
 //
+// # Connections
+//
+// Reset and ResetOnClose end a connection with an error, where a regular close would pass for the
+// end of a response.
+//
 // # DNS
 //
 // A Resolver resolves and dials host names for callers whose timeouts are shorter than a slow DNS
