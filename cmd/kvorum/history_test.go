@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"net/http"
 	"regexp"
 	"strings"
@@ -46,4 +47,45 @@ func TestHistoryCommand(t *testing.T) {
 	expectOutput(t, s, "compact 5 --user=root:pw", exitFailure, `is already discarded\n$`)
 	expectOutput(t, s, "history l/7 --user=root:pw", exitFailure,
 		`before revision 5 has been compacted`)
+}
+
+func TestHistorySummarizesLargeRevisions(t *testing.T) {
+	s := startServed(t, "http")
+	at := []string{"--endpoints=" + s.client}
+	importKeys := func(prefix string, n int) {
+		var text strings.Builder
+		for i := range n {
+			fmt.Fprintf(&text, "K%02d=x\n", i)
+		}
+		r := runLine(t, text.String(), "subtree", "import", "-", "--prefix", prefix, at[0])
+		if r.status != 0 {
+			t.Fatal(r)
+		}
+	}
+	mustRun(t, at, "put a/first 1")    // revision 2
+	importKeys("a/few/", 3)            // 3
+	importKeys("a/many/", 30)          // 4
+	mustRun(t, at, "del --prefix a/m") // 5
+	mustRun(t, at, "put a/last 1")     // 6
+
+	const (
+		row     = `[^\n]*\n`
+		deletes = `5 +20\S+ +30 deletes +- +127\S+ +a/many/K\.\.\.\n`
+		puts    = `4 +20\S+ +30 puts ` + row
+		hint    = `large [^\n]* add --since 5 --before 6 --limit 0\n`
+		latest  = `^REVISION` + row + `6 ` + row + deletes + puts
+	)
+	for flags, want := range map[string]string{
+		"":          latest + `(3 ` + row + `){3}2 ` + row + hint + `$`,
+		"--limit 3": latest + hint + `to show older changes, add --before 4\n$`,
+		// Revision 3 does not fit, and is left whole for the next page.
+		"--limit 5":                      latest + hint + `to show older changes, add --before 4\n$`,
+		"--limit 2 --before 4":           `^REVISION` + row + `3 +\S+ +3 puts ` + row + `2 `,
+		"--since 5 --before 6 --limit 0": `^REVISION` + row + `(5 +\S+ +delete ` + row + `){30}$`,
+		"--before 6 --limit 1 -o json": `^{"changes":\[{"type":"summary","revision":5,` +
+			`"attribution":{[^}]*},"puts":0,"deletes":30,"prefix":"a/many/K"}\],"more":true,`,
+		"--before 6 --limit 30 -o json": `^{"changes":\[({"type":"delete"[^}]*}},?){30}\],`,
+	} {
+		expectOutput(t, s, "history a/ --prefix "+flags, 0, want)
+	}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -51,6 +50,10 @@ it also works for keys that no longer exist. It requires read permission on the 
 All three are "unknown" for a change that was migrated from etcd, or made before the cluster reached
 feature level 1. The table shows the start of each value, and -o json shows whole values.
 
+A revision is never split. If it has more changes than --limit, or more than 20 in the table, it is
+summarized in one row, which has the number of its puts and deletes, and the common prefix of their
+keys. With -o json, that row has the type "summary". --limit 0 lists every change.
+
 The exit status is 1 if no change is found.` + momentHelp,
 		Example: `  kvorum history greeting
   kvorum history greeting --limit 1 -o json
@@ -64,7 +67,8 @@ The exit status is 1 if no change is found.` + momentHelp,
 	c.keys.Add(cmd.Flags())
 	cmd.Flags().Var(&c.since, "since", "show only the changes from this `moment` onward")
 	cmd.Flags().Var(&c.until, "until", "show only the changes up to this `moment`")
-	cmd.Flags().Int64Var(&c.limit, "limit", 100, "maximum number of changes to show (0: no limit)")
+	cmd.Flags().Int64Var(&c.limit, "limit", 100,
+		"maximum number of rows; a large revision is summarized in one (0: list every change)")
 	cmd.Flags().Int64Var(&c.before, "before", 0,
 		"show only the changes before this revision (0: start at the latest change)")
 	cmd.Flags().BoolVar(&c.stale, "stale", false,
@@ -94,7 +98,7 @@ func (c *historyCommand) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	defer kv.conn.Close()
-	var all *keyspb.HistoryResponse
+	var all *historyList
 	if c.keys.IsRange() || c.hasSpan() {
 		all, err = c.readRange(cmd, kv, start, end)
 		if c.before > 0 && errhint.Same(err, rpctypes.ErrGRPCFutureRev) {
@@ -116,22 +120,23 @@ func (c *historyCommand) run(cmd *cobra.Command, args []string) error {
 func (c *historyCommand) hasSpan() bool { return !c.since.IsZero() || !c.until.IsZero() }
 
 // print returns an error if there are no changes.
-func (c *historyCommand) print(cmd *cobra.Command, all *keyspb.HistoryResponse) error {
-	n := len(all.Changes)
+func (c *historyCommand) print(cmd *cobra.Command, all *historyList) error {
+	n := len(all.rows)
 	switch {
 	case c.output.JSON():
 		if err := terminal.PrintJSON(cmd.OutOrStdout(), historyJSON(all)); err != nil {
 			return err
 		}
 	case n > 0:
-		printHistory(cmd.OutOrStdout(), all.Changes, c.keys.IsRange())
+		printHistory(cmd.OutOrStdout(), all.rows, c.keys.IsRange())
+		printSummaryHint(cmd.ErrOrStderr(), all.rows)
 	}
-	isCut := all.CompactRevision > 0 && c.since.IsZero()
+	isCut := all.compactRevision > 0 && c.since.IsZero()
 	const readArchive = "if the cluster has an archive, add --since to read older changes"
 	switch {
 	case n == 0 && isCut:
 		return fmt.Errorf("no changes are retained: the history before revision %d has been "+
-			"compacted; %s", all.CompactRevision, readArchive)
+			"compacted; %s", all.compactRevision, readArchive)
 	case n == 0 && c.before > 0:
 		return fmt.Errorf("no changes found before revision %d: omit --before to show the "+
 			"latest changes", c.before)
@@ -140,12 +145,12 @@ func (c *historyCommand) print(cmd *cobra.Command, all *keyspb.HistoryResponse) 
 	case n == 0:
 		return errors.New("no changes found: for the keys under a prefix, add --prefix")
 	case c.output.JSON():
-	case all.More:
+	case all.more:
 		fmt.Fprintf(cmd.ErrOrStderr(), "to show older changes, add --before %d\n",
-			all.Changes[n-1].Revision)
+			all.rows[n-1].Revision)
 	case isCut:
 		fmt.Fprintf(cmd.ErrOrStderr(), "the history up to revision %d has been compacted; %s\n",
-			all.CompactRevision, readArchive)
+			all.compactRevision, readArchive)
 	}
 	return nil
 }
@@ -157,47 +162,6 @@ func (c *historyCommand) maxValueBytes() int64 {
 	return historyValueBytes
 }
 
-// readRange returns the last c.limit changes, newest first. It completes their oldest revision,
-// because --before cannot continue within one.
-func (c *historyCommand) readRange(
-	cmd *cobra.Command, kv subtreeClient, start, end []byte,
-) (*keyspb.HistoryResponse, error) {
-	req := &keyspb.ChangesRequest{
-		Key: start, RangeEnd: end, Since: c.since.Message(), Until: c.until.Message(),
-		Limit: c.limit, MaxValueBytes: c.maxValueBytes(), Serializable: c.stale,
-	}
-	if c.before > 0 { // it continues a list, and so precedes --until
-		req.Until = &keyspb.Moment{Revision: max(c.before-1, 1)}
-	}
-	all := &keyspb.HistoryResponse{}
-	defer kv.progress.End()
-	err := kv.source(cmd.Context()).Changes(cmd.Context(), req,
-		func(resp *keyspb.ChangesResponse) error {
-			if resp.Gap != nil {
-				kv.progress.End()
-				fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: %s\n", describeGap(resp.Gap))
-			}
-			all.Changes = append(all.Changes, resp.Changes...)
-			skipped := c.surplus(all.Changes)
-			all.Changes = all.Changes[skipped:]
-			all.More = all.More || resp.More || skipped > 0
-			all.CompactRevision = resp.CompactRevision
-			return nil
-		})
-	slices.SortStableFunc(all.Changes,
-		func(a, b *keyspb.Change) int { return cmp.Compare(b.Revision, a.Revision) })
-	return all, err
-}
-
-// surplus returns the number of the oldest changes whose revisions are entirely beyond the limit.
-func (c *historyCommand) surplus(changes []*keyspb.Change) int {
-	if c.limit == 0 || int64(len(changes)) <= c.limit {
-		return 0
-	}
-	oldest := changes[int64(len(changes))-c.limit].Revision
-	return slices.IndexFunc(changes, func(c *keyspb.Change) bool { return c.Revision == oldest })
-}
-
 func describeGap(gap *keyspb.Gap) string {
 	span := fmt.Sprintf("up to revision %d", gap.Last)
 	if gap.First > 0 {
@@ -206,26 +170,28 @@ func describeGap(gap *keyspb.Gap) string {
 	return "any changes " + span + " are missing: " + gap.Reason
 }
 
-// read reads pages until it has c.limit changes, and returns them as one response.
+// read reads pages until it has c.limit changes.
 func (c *historyCommand) read(
 	ctx context.Context, kv subtreeClient, key string,
-) (*keyspb.HistoryResponse, error) {
+) (*historyList, error) {
 	req := &keyspb.HistoryRequest{
 		Key: []byte(key), Before: c.before, Limit: cmp.Or(c.limit, math.MaxInt64),
 		MaxValueBytes: c.maxValueBytes(), Serializable: c.stale,
 	}
-	var changes []*keyspb.Change
+	all := &historyList{}
 	for {
 		page, err := kv.KeyHistory(ctx, req)
 		if err != nil {
 			return nil, err
 		}
 		n := len(page.Changes)
-		changes = append(changes, page.Changes...)
+		for _, change := range page.Changes {
+			all.rows = append(all.rows, historyRow{Change: change})
+		}
 		req.Limit -= int64(n)
 		if !page.More || req.Limit <= 0 || n == 0 {
-			page.Changes = changes
-			return page, nil
+			all.more, all.compactRevision = page.More, page.CompactRevision
+			return all, nil
 		}
 		req.Before = page.Changes[n-1].Revision
 	}

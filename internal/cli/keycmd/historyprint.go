@@ -1,6 +1,7 @@
 package keycmd
 
 import (
+	"fmt"
 	"io"
 	"strconv"
 	"time"
@@ -9,7 +10,7 @@ import (
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
-func printHistory(out io.Writer, changes []*keyspb.Change, withKeys bool) {
+func printHistory(out io.Writer, rows []historyRow, withKeys bool) {
 	var t terminal.Table
 	add := func(revision, at, kind, user, client, key, value string) {
 		if withKeys {
@@ -19,22 +20,39 @@ func printHistory(out io.Writer, changes []*keyspb.Change, withKeys bool) {
 		}
 	}
 	add("REVISION", "TIME", "CHANGE", "USER", "CLIENT", "KEY", "VALUE")
-	for _, c := range changes {
+	for _, c := range rows {
 		at, user, address := "unknown", "unknown", "unknown"
 		if a := c.Attribution; a != nil {
 			at, user, address = localTime(a.Time), userOf(a), a.Address
 		}
-		value := ""
+		revision := strconv.FormatInt(c.Revision, 10)
+		if s := c.summary; s != nil {
+			add(revision, at, s.counts()+leaseCause(c.Change), user, address,
+				terminal.Quote(s.prefix)+"...", "")
+			continue
+		}
+		kind, value := "delete", ""
 		if !c.Deleted {
-			value = terminal.Quote(c.Value)
+			kind, value = "put", terminal.Quote(c.Value)
 		}
 		if int64(len(c.Value)) < c.ValueBytes {
 			value += "... (" + terminal.Size(c.ValueBytes) + ")"
 		}
-		add(strconv.FormatInt(c.Revision, 10), at, changeKind(c), user, address,
-			terminal.Quote(c.Key), value)
+		add(revision, at, kind+leaseCause(c.Change), user, address, terminal.Quote(c.Key), value)
 	}
 	t.Print(out)
+}
+
+// printSummaryHint explains how to expand the newest summary, if there is one.
+func printSummaryHint(out io.Writer, rows []historyRow) {
+	for _, row := range rows {
+		if row.summary != nil {
+			// Unlike --until, --before also replaces a --before of the earlier command.
+			fmt.Fprintf(out, "large revisions are summarized; to list all changes of revision %d, "+
+				"add --since %[1]d --before %d --limit 0\n", row.Revision, row.Revision+1)
+			return
+		}
+	}
 }
 
 // localTime converts the time of an attribution. Users copy its clock time into a moment, where a
@@ -57,16 +75,15 @@ func userOf(a *keyspb.Attribution) string {
 	return "-"
 }
 
-func changeKind(c *keyspb.Change) string {
-	switch cause := c.Attribution.GetCause(); {
-	case cause == keyspb.CauseLeaseExpired:
-		return "delete (lease expired)"
-	case cause == keyspb.CauseLeaseRevoked:
-		return "delete (lease revoked)"
-	case c.Deleted:
-		return "delete"
+// leaseCause returns the suffix for a change that the end of a lease has caused.
+func leaseCause(c *keyspb.Change) string {
+	switch c.Attribution.GetCause() {
+	case keyspb.CauseLeaseExpired:
+		return " (lease expired)"
+	case keyspb.CauseLeaseRevoked:
+		return " (lease revoked)"
 	}
-	return "put"
+	return ""
 }
 
 // jsonHistory is the output of history -o json.
@@ -86,13 +103,31 @@ type jsonChange struct {
 	Value       *string             `json:"value,omitempty"`
 	ValueBase64 *string             `json:"value_base64,omitempty"`
 	Attribution *keyspb.Attribution `json:"attribution,omitempty"`
+	*jsonSummary
 }
 
-func historyJSON(resp *keyspb.HistoryResponse) jsonHistory {
+// jsonSummary has the fields of a change whose type is "summary".
+type jsonSummary struct {
+	Puts         int64   `json:"puts"`
+	Deletes      int64   `json:"deletes"`
+	Prefix       *string `json:"prefix,omitempty"`
+	PrefixBase64 *string `json:"prefix_base64,omitempty"`
+}
+
+func historyJSON(all *historyList) jsonHistory {
 	out := jsonHistory{
-		Changes: []jsonChange{}, More: resp.More, CompactRevision: resp.CompactRevision,
+		Changes: []jsonChange{}, More: all.more, CompactRevision: all.compactRevision,
 	}
-	for _, c := range resp.Changes {
+	for _, c := range all.rows {
+		if s := c.summary; s != nil {
+			counts := &jsonSummary{Puts: s.puts, Deletes: s.deletes}
+			counts.Prefix, counts.PrefixBase64 = terminal.JSONBytes(s.prefix)
+			out.Changes = append(out.Changes, jsonChange{
+				Type: "summary", Revision: c.Revision, Attribution: c.Attribution,
+				jsonSummary: counts,
+			})
+			continue
+		}
 		row := jsonChange{
 			Type: "delete", Revision: c.Revision, Version: c.Version, Attribution: c.Attribution,
 		}
