@@ -7,6 +7,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // RangeStream is like Range, but passes the keys to visit in chunks, all from the same revision.
@@ -52,7 +54,20 @@ func readStream[Service, Req, Resp any](
 			return nil
 		}
 		if err != nil {
+			c.avoidAfter(endpoint, err)
 			return requestError(endpoint, err, read)
 		}
+	}
+}
+
+// avoidAfter makes the next request start at another member if a stream from target has failed
+// midway because that member may be hung or partitioned.
+func (c *Client) avoidAfter(target string, err error) {
+	if code := status.Code(err); code != codes.DeadlineExceeded && code != codes.Unavailable {
+		return
+	}
+	index := c.preferred.Load()
+	if c.members[index].conn.Target() == target {
+		c.preferred.CompareAndSwap(index, (index+1)%int64(len(c.members)))
 	}
 }

@@ -161,12 +161,12 @@ func (c *getCommand) print(out io.Writer, resp *pb.RangeResponse) error {
 }
 
 // read uses etcd's API unless the moment is a time or has been compacted. If it starts list, the
-// response has only the first pairs.
+// response lacks pairs.
 func (c *getCommand) read(
 	cmd *cobra.Command, req *pb.RangeRequest, at subtree.Moment, list *getList,
 ) (resp *pb.RangeResponse, err error) {
 	if !at.Time.IsZero() {
-		return c.readPast(cmd, req, at)
+		return list.readPast(cmd, req, at)
 	}
 	req.Revision = at.Revision
 	isInKeyOrder := req.SortTarget == pb.RangeRequest_KEY &&
@@ -179,7 +179,7 @@ func (c *getCommand) read(
 	if list.hasStarted() || !errhint.Same(err, rpctypes.ErrGRPCCompacted) {
 		return resp, err
 	}
-	resp, pastErr := c.readPast(cmd, req, at)
+	resp, pastErr := list.readPast(cmd, req, at)
 	if errors.Is(pastErr, subtree.ErrNoPast) {
 		return nil, err
 	}
@@ -195,26 +195,4 @@ func (c *getCommand) readAtOnce(
 	}
 	defer done()
 	return conn.Range(ctx, req)
-}
-
-func (c *getCommand) readPast(
-	cmd *cobra.Command, req *pb.RangeRequest, at subtree.Moment,
-) (*pb.RangeResponse, error) {
-	kv, err := openSubtreeClient(&c.connect, cmd.ErrOrStderr())
-	if err != nil {
-		return nil, err
-	}
-	defer kv.conn.Close()
-	defer kv.progress.End()
-	all := &pb.RangeResponse{}
-	revision, err := kv.source(cmd.Context()).RangeAt(cmd.Context(), req, at,
-		func(resp *pb.RangeResponse) error {
-			resp.Kvs = append(all.Kvs, resp.Kvs...)
-			all = resp // the last one has the other fields
-			return nil
-		})
-	if !at.Time.IsZero() {
-		all.Header = &pb.ResponseHeader{Revision: revision} // the output has no other field for it
-	}
-	return all, err
 }

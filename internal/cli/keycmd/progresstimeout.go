@@ -17,6 +17,9 @@ type progressTimer struct {
 // onTraffic implements client.Config.OnTraffic.
 func (p *progressTimer) onTraffic() { p.lastTraffic.Store(new(time.Now())) }
 
+// hasSeenTraffic reports whether data has flowed, or withTimeout has been called.
+func (p *progressTimer) hasSeenTraffic() bool { return p.lastTraffic.Load() != nil }
+
 // pauseDuring calls f, during which no request times out. No data flows while a command waits for
 // the reader of its output, such as a pager.
 func (p *progressTimer) pauseDuring(f func() error) error {

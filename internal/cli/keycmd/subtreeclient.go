@@ -45,6 +45,8 @@ type subtreeClient struct {
 	progress *terminal.Progress
 	// onThrottled reports that a request was throttled.
 	onThrottled func()
+	// endpoints is the number of members that a read can fail over among.
+	endpoints int
 }
 
 func openSubtreeClient(flags *clientflags.Flags, errOut io.Writer) (c subtreeClient, err error) {
@@ -56,6 +58,7 @@ func openSubtreeClient(flags *clientflags.Flags, errOut io.Writer) (c subtreeCli
 		return c, err
 	}
 	c = newSubtreeClient(flags.Timeout, errOut)
+	c.endpoints = len(cfg.Endpoints)
 	cfg.OnTraffic = c.timer.onTraffic
 	if c.conn, err = client.Open(cfg); err != nil {
 		return c, usage.Errorf("%w", err)
@@ -68,7 +71,7 @@ func newSubtreeClient(timeout time.Duration, errOut io.Writer) subtreeClient {
 	return subtreeClient{nil, timeout, new(progressTimer), progress, sync.OnceFunc(func() {
 		progress.End()
 		fmt.Fprintln(errOut, "kvorum: the cluster reports too many requests; retrying")
-	})}
+	}), 1}
 }
 
 func (c subtreeClient) source(ctx context.Context) subtree.Source {
@@ -136,7 +139,11 @@ func (c subtreeClient) KeyHistory(
 func (c subtreeClient) PastRange(
 	ctx context.Context, req *keyspb.PastRangeRequest, visit func(*keyspb.PastRangeResponse) error,
 ) error {
-	return streamSubtreeRequest(ctx, c, c.conn.PastRange, req, visit)
+	return resumePastRange(ctx, req, visit, func(
+		req *keyspb.PastRangeRequest, visit func(*keyspb.PastRangeResponse) error,
+	) error {
+		return streamSubtreeRequest(ctx, c, c.conn.PastRange, req, visit)
+	})
 }
 
 func (c subtreeClient) Changes(
@@ -202,7 +209,8 @@ func streamSubtreeRequest[Req, Resp any](
 	return cmp.Or(err, laterErr)
 }
 
-// sendSubtreeRequest retries a throttled request, which was not applied.
+// sendSubtreeRequest retries a throttled request, which was not applied. It also repeats the
+// continuation of a read on the other members if one hangs.
 func sendSubtreeRequest[Req, Resp any](
 	ctx context.Context, c subtreeClient, send func(context.Context, Req) (Resp, error), req Req,
 ) (Resp, error) {
@@ -211,10 +219,15 @@ func sendSubtreeRequest[Req, Resp any](
 	if m, ok := any(req).(proto.Message); ok {
 		timeout = max(timeout, timeout*time.Duration(1+proto.Size(m)/bufferedBytesPerTimeout))
 	}
+	untried := c.endpoints - 1
 	for start := time.Now(); ; {
 		attempt, cancel := c.timer.withTimeout(ctx, timeout)
 		resp, err := send(attempt, req)
 		cancel()
+		if untried > 0 && isTimeout(ctx, err) && readsFixedRevision(req) {
+			untried-- // the client starts with the next member after a timeout
+			continue
+		}
 		if !errhint.Same(err, rpctypes.ErrGRPCRequestTooManyRequests) ||
 			time.Since(start)/maxThrottledTimeouts > c.timeout {
 			return resp, err

@@ -14,8 +14,9 @@ import (
 type List interface {
 	// Add prints the next pairs.
 	Add([]*mvccpb.KeyValue) error
-	// End completes the output. It must not be called for an incomplete range.
-	End() error
+	// End completes the output, given the response without its pairs. It must not be called for an
+	// incomplete range.
+	End(totals *pb.RangeResponse) error
 }
 
 // NewTextList returns a List with the output of Get.Print.
@@ -52,12 +53,15 @@ func (l *textList) Add(kvs []*mvccpb.KeyValue) error {
 	return err
 }
 
-func (l *textList) End() error { return nil }
+func (l *textList) End(*pb.RangeResponse) error { return nil }
 
 // NewJSONList returns a List with the output of GetJSON. totals is the response without its pairs.
+// If it is nil, because it is not known yet, its fields follow the pairs.
 func NewJSONList(out io.Writer, totals *pb.RangeResponse, keysOnly bool) List {
-	l := &jsonList{out: out, keysOnly: keysOnly}
-	l.appendUnclosed(GetJSON(totals, false))
+	l := &jsonList{out: out, keysOnly: keysOnly, hasTotals: totals != nil}
+	if l.hasTotals {
+		l.appendUnclosed(GetJSON(totals, false))
+	}
 	return l
 }
 
@@ -65,7 +69,8 @@ type jsonList struct {
 	out      io.Writer
 	keysOnly bool
 	text     bytes.Buffer // has not been written yet
-	hasPairs bool
+	// hasPairs and hasTotals record what the object has so far.
+	hasPairs, hasTotals bool
 }
 
 func (l *jsonList) Add(kvs []*mvccpb.KeyValue) error {
@@ -80,7 +85,8 @@ func (l *jsonList) Add(kvs []*mvccpb.KeyValue) error {
 		l.appendUnclosed(pairs)
 		l.text.Bytes()[0] = ',' // replaces the bracket, so that the array continues
 	} else {
-		l.text.WriteString(`,"kvs":`)
+		l.text.WriteByte(l.beforeField())
+		l.text.WriteString(`"kvs":`)
 		l.appendUnclosed(pairs)
 		l.hasPairs = true
 	}
@@ -88,13 +94,26 @@ func (l *jsonList) Add(kvs []*mvccpb.KeyValue) error {
 	return err
 }
 
-func (l *jsonList) End() error {
+func (l *jsonList) End(totals *pb.RangeResponse) error {
 	if l.hasPairs {
 		l.text.WriteByte(']')
+	}
+	if !l.hasTotals {
+		start := l.text.Len()
+		l.appendUnclosed(GetJSON(totals, false))
+		l.text.Bytes()[start] = l.beforeField()
 	}
 	l.text.WriteString("}\n")
 	_, err := l.text.WriteTo(l.out)
 	return err
+}
+
+// beforeField returns the character that precedes the next field of the object.
+func (l *jsonList) beforeField() byte {
+	if l.hasPairs || l.hasTotals {
+		return ','
+	}
+	return '{'
 }
 
 // appendUnclosed appends an object or an array without its closing bracket.

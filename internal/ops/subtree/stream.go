@@ -44,9 +44,17 @@ func skip(req *pb.RangeRequest, kvs []*mvccpb.KeyValue) (exhausted bool) {
 	return req.Limit <= 0
 }
 
+// CanContinue reports whether another member may be able to continue a stream that has failed with
+// err. A timeout while ctx has not ended means that the member has stopped sending.
+func CanContinue(ctx context.Context, err error) bool {
+	code := status.Code(err)
+	return ctx.Err() == nil &&
+		(code == codes.Unavailable || code == codes.DataLoss || code == codes.DeadlineExceeded)
+}
+
 // Stream passes the pairs of req to visit, and removes them from req. req must have a revision, so
-// that another member can continue if one becomes unavailable. A stream reports its revision only
-// at the end, so callers read a page first; see Rest.
+// that another member can continue if one becomes unavailable or hangs. A stream reports its
+// revision only at the end, so callers read a page first; see Rest.
 func (s Source) Stream(
 	ctx context.Context, req *pb.RangeRequest, visit func([]*mvccpb.KeyValue) error,
 ) error {
@@ -69,7 +77,7 @@ func (s Source) Stream(
 			return visitErr
 		case code == codes.Unimplemented:
 			return ErrNoStream
-		case advanced && (code == codes.Unavailable || code == codes.DataLoss):
+		case advanced && CanContinue(ctx, err):
 			// Every attempt has to receive keys, so the attempts end.
 		default:
 			return err
