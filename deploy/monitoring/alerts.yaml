@@ -153,7 +153,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "member {{ $labels.instance }} uses more than 80% of the memory at which it rejects writes"
-          description: "See kvorum_memory_component_bytes for the cause. Raise --memory-budget or the container's memory limit, or delete keys and compact the history. A compaction discards the old values that an undo needs, so first run 'kvorum snapshot save' unless there is an archive."
+          description: "See kvorum_memory_component_bytes for the cause. Raise --memory-budget or the container's memory limit."
       - alert: KvorumMemoryBudgetExceeded
         expr: >-
           max without (code, severity, scope, member, local, logical_cluster)
@@ -161,7 +161,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "member {{ $labels.instance }} is rejecting writes because its memory budget is exceeded"
-          description: "Reads, deletes and compactions still work. Raise --memory-budget or the container's memory limit, or delete keys and compact the history. A compaction discards the old values that an undo needs, so first run 'kvorum snapshot save' unless there is an archive."
+          description: "Reads, deletes and compactions still work. Raise --memory-budget or the container's memory limit."
       - alert: KvorumAlarm
         expr: >-
           max by (job) (kvorum:finding{code=~"quota_exceeded|data_inconsistent|unknown_alarm",logical_cluster=""})

@@ -18,8 +18,8 @@ import (
 // Errors for writes that the memory budget cannot take. Such a write was not applied.
 var (
 	// ErrOutOfMemory is returned for a write that adds data while the budget is nearly used up.
-	ErrOutOfMemory = errors.New("memory budget exceeded; nothing was written: raise " +
-		"--memory-budget, " + health.OrCompact)
+	ErrOutOfMemory = errors.New("memory budget exceeded; nothing was written: retry later; if " +
+		"this persists, " + health.MemoryRemedy)
 	// ErrDeleteTooLarge is returned for a delete that would exceed the budget. A deleted key needs
 	// more memory than before until the history is compacted.
 	ErrDeleteTooLarge = errors.New("too many keys to delete at once within the memory budget; " +

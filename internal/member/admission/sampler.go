@@ -138,7 +138,7 @@ func (c *Controller) logPressure(before, now Pressure, usedBytes int64) {
 	}
 	log := c.cfg.Logger.With("memory-used", budget.FormatSize(usedBytes),
 		"memory-budget", budget.FormatSize(c.Limits().TotalBytes))
-	const advice = "raise --memory-budget, " + health.OrCompact
+	const advice = health.MemoryRemedy
 	switch now {
 	case Rejecting:
 		log.Warn("memory budget exceeded; rejecting writes that add data", "advice", advice)

@@ -5,6 +5,11 @@ import "slices"
 // MemoryExceededStatus is the error in the status of a member that has MemoryExceeded.
 const MemoryExceededStatus = "memory budget exceeded: writes that add data are rejected"
 
+// MemoryRemedy is the advice for a shortage of memory. It does not advise deleting keys: most keys
+// take no memory once it is short, because their index moves to disk.
+const MemoryRemedy = "raise --memory-budget, or find the cause in the metric " +
+	"kvorum_memory_component_bytes"
+
 // Code identifies a kind of finding. Scripts and alerts match codes, so they never change.
 type Code string
 
@@ -313,7 +318,7 @@ var table = []row{
 	{
 		code: MemoryExceeded, severity: Critical, scope: ScopeMachine, effects: rejects,
 		message: "{member} rejects writes, because its memory budget is exceeded",
-		remedy:  "raise --memory-budget, " + OrCompact,
+		remedy:  MemoryRemedy,
 		texts:   texts{StatusErrors: MemoryExceededStatus, Rejecting: MemoryExceededStatus},
 	},
 	{
@@ -751,7 +756,7 @@ var table = []row{
 	{
 		code: MemoryLow, severity: Warning, scope: ScopeMachine,
 		message: "{member} is short of memory: {detail}",
-		remedy:  "raise --memory-budget, " + OrCompact,
+		remedy:  MemoryRemedy,
 	},
 	{
 		code: DescriptorsLow, severity: Warning, scope: ScopeMachine,
