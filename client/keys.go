@@ -69,3 +69,14 @@ func (c *Client) QuotaList(
 			return keyspb.NewQuotasClient(conn).List(ctx, req)
 		})
 }
+
+// DryRun predicts whether a member would accept the next transaction of a series. It writes
+// nothing. etcd does not implement it.
+func (c *Client) DryRun(
+	ctx context.Context, req *keyspb.DryRunRequest,
+) (*keyspb.DryRunResponse, error) {
+	return invoke(ctx, c, read,
+		func(ctx context.Context, conn *grpc.ClientConn) (*keyspb.DryRunResponse, error) {
+			return keyspb.NewDryRunClient(conn).Txn(ctx, req)
+		})
+}

@@ -1717,6 +1717,329 @@ func (x *UndoCheckResponse) GetCompactedSoon() bool {
 	return false
 }
 
+type DryRunRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The transaction, without its values. Its compares are assumed to hold, and its success
+	// operations must be puts, or deletes of single keys.
+	Txn *etcdserverpb.TxnRequest `protobuf:"bytes,1,opt,name=txn,proto3" json:"txn,omitempty"`
+	// One for each success operation.
+	Sizes []*WriteSize `protobuf:"bytes,2,rep,name=sizes,proto3" json:"sizes,omitempty"`
+	// From the response for the previous transaction of the series, if any.
+	Growth        *Growth `protobuf:"bytes,3,opt,name=growth,proto3" json:"growth,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DryRunRequest) Reset() {
+	*x = DryRunRequest{}
+	mi := &file_kvorum_keys_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DryRunRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DryRunRequest) ProtoMessage() {}
+
+func (x *DryRunRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvorum_keys_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DryRunRequest.ProtoReflect.Descriptor instead.
+func (*DryRunRequest) Descriptor() ([]byte, []int) {
+	return file_kvorum_keys_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *DryRunRequest) GetTxn() *etcdserverpb.TxnRequest {
+	if x != nil {
+		return x.Txn
+	}
+	return nil
+}
+
+func (x *DryRunRequest) GetSizes() []*WriteSize {
+	if x != nil {
+		return x.Sizes
+	}
+	return nil
+}
+
+func (x *DryRunRequest) GetGrowth() *Growth {
+	if x != nil {
+		return x.Growth
+	}
+	return nil
+}
+
+// WriteSize describes a put or a delete.
+type WriteSize struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The length of the value of a put.
+	ValueBytes int64 `protobuf:"varint,1,opt,name=value_bytes,json=valueBytes,proto3" json:"value_bytes,omitempty"`
+	// Whether the key exists before the write, and the length of its value then.
+	Exists        bool  `protobuf:"varint,2,opt,name=exists,proto3" json:"exists,omitempty"`
+	PreviousBytes int64 `protobuf:"varint,3,opt,name=previous_bytes,json=previousBytes,proto3" json:"previous_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WriteSize) Reset() {
+	*x = WriteSize{}
+	mi := &file_kvorum_keys_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WriteSize) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WriteSize) ProtoMessage() {}
+
+func (x *WriteSize) ProtoReflect() protoreflect.Message {
+	mi := &file_kvorum_keys_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WriteSize.ProtoReflect.Descriptor instead.
+func (*WriteSize) Descriptor() ([]byte, []int) {
+	return file_kvorum_keys_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *WriteSize) GetValueBytes() int64 {
+	if x != nil {
+		return x.ValueBytes
+	}
+	return 0
+}
+
+func (x *WriteSize) GetExists() bool {
+	if x != nil {
+		return x.Exists
+	}
+	return false
+}
+
+func (x *WriteSize) GetPreviousBytes() int64 {
+	if x != nil {
+		return x.PreviousBytes
+	}
+	return 0
+}
+
+type DryRunResponse struct {
+	state  protoimpl.MessageState       `protogen:"open.v1"`
+	Header *etcdserverpb.ResponseHeader `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	// The effect of the series up to and including this transaction, even if it has a shortage.
+	Growth *Growth `protobuf:"bytes,2,opt,name=growth,proto3" json:"growth,omitempty"`
+	// The alarm, quota, disk or memory that would reject the transaction, and the remedy. Empty if
+	// the transaction fits.
+	Shortage string `protobuf:"bytes,3,opt,name=shortage,proto3" json:"shortage,omitempty"`
+	// Set if the transaction fits only because the member compacts the history for it.
+	Compacts      bool `protobuf:"varint,4,opt,name=compacts,proto3" json:"compacts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DryRunResponse) Reset() {
+	*x = DryRunResponse{}
+	mi := &file_kvorum_keys_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DryRunResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DryRunResponse) ProtoMessage() {}
+
+func (x *DryRunResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvorum_keys_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DryRunResponse.ProtoReflect.Descriptor instead.
+func (*DryRunResponse) Descriptor() ([]byte, []int) {
+	return file_kvorum_keys_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *DryRunResponse) GetHeader() *etcdserverpb.ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *DryRunResponse) GetGrowth() *Growth {
+	if x != nil {
+		return x.Growth
+	}
+	return nil
+}
+
+func (x *DryRunResponse) GetShortage() string {
+	if x != nil {
+		return x.Shortage
+	}
+	return ""
+}
+
+func (x *DryRunResponse) GetCompacts() bool {
+	if x != nil {
+		return x.Compacts
+	}
+	return false
+}
+
+// Growth is what a series of transactions adds to the database.
+type Growth struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As the storage quota counts them. history_bytes is the part that a compaction frees.
+	SizeBytes    int64 `protobuf:"varint,1,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	HistoryBytes int64 `protobuf:"varint,2,opt,name=history_bytes,json=historyBytes,proto3" json:"history_bytes,omitempty"`
+	// The prefixes that have a quota or a Kubernetes share.
+	Prefixes      []*PrefixGrowth `protobuf:"bytes,3,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Growth) Reset() {
+	*x = Growth{}
+	mi := &file_kvorum_keys_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Growth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Growth) ProtoMessage() {}
+
+func (x *Growth) ProtoReflect() protoreflect.Message {
+	mi := &file_kvorum_keys_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Growth.ProtoReflect.Descriptor instead.
+func (*Growth) Descriptor() ([]byte, []int) {
+	return file_kvorum_keys_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *Growth) GetSizeBytes() int64 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
+}
+
+func (x *Growth) GetHistoryBytes() int64 {
+	if x != nil {
+		return x.HistoryBytes
+	}
+	return 0
+}
+
+func (x *Growth) GetPrefixes() []*PrefixGrowth {
+	if x != nil {
+		return x.Prefixes
+	}
+	return nil
+}
+
+// PrefixGrowth is the change of the usage of a prefix, in the units of Quota. It may be negative.
+type PrefixGrowth struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Prefix        []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Keys          int64                  `protobuf:"varint,2,opt,name=keys,proto3" json:"keys,omitempty"`
+	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PrefixGrowth) Reset() {
+	*x = PrefixGrowth{}
+	mi := &file_kvorum_keys_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PrefixGrowth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PrefixGrowth) ProtoMessage() {}
+
+func (x *PrefixGrowth) ProtoReflect() protoreflect.Message {
+	mi := &file_kvorum_keys_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PrefixGrowth.ProtoReflect.Descriptor instead.
+func (*PrefixGrowth) Descriptor() ([]byte, []int) {
+	return file_kvorum_keys_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *PrefixGrowth) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *PrefixGrowth) GetKeys() int64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *PrefixGrowth) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 var File_kvorum_keys_proto protoreflect.FileDescriptor
 
 const file_kvorum_keys_proto_rawDesc = "" +
@@ -1848,7 +2171,30 @@ const file_kvorum_keys_proto_rawDesc = "" +
 	"\trange_end\x18\x02 \x01(\fR\brangeEnd\"V\n" +
 	"\x11UndoCheckResponse\x12\x1a\n" +
 	"\barchived\x18\x01 \x01(\bR\barchived\x12%\n" +
-	"\x0ecompacted_soon\x18\x02 \x01(\bR\rcompactedSoon2I\n" +
+	"\x0ecompacted_soon\x18\x02 \x01(\bR\rcompactedSoon\"\x92\x01\n" +
+	"\rDryRunRequest\x12*\n" +
+	"\x03txn\x18\x01 \x01(\v2\x18.etcdserverpb.TxnRequestR\x03txn\x12*\n" +
+	"\x05sizes\x18\x02 \x03(\v2\x14.kvorum.v1.WriteSizeR\x05sizes\x12)\n" +
+	"\x06growth\x18\x03 \x01(\v2\x11.kvorum.v1.GrowthR\x06growth\"k\n" +
+	"\tWriteSize\x12\x1f\n" +
+	"\vvalue_bytes\x18\x01 \x01(\x03R\n" +
+	"valueBytes\x12\x16\n" +
+	"\x06exists\x18\x02 \x01(\bR\x06exists\x12%\n" +
+	"\x0eprevious_bytes\x18\x03 \x01(\x03R\rpreviousBytes\"\xa9\x01\n" +
+	"\x0eDryRunResponse\x124\n" +
+	"\x06header\x18\x01 \x01(\v2\x1c.etcdserverpb.ResponseHeaderR\x06header\x12)\n" +
+	"\x06growth\x18\x02 \x01(\v2\x11.kvorum.v1.GrowthR\x06growth\x12\x1a\n" +
+	"\bshortage\x18\x03 \x01(\tR\bshortage\x12\x1a\n" +
+	"\bcompacts\x18\x04 \x01(\bR\bcompacts\"\x81\x01\n" +
+	"\x06Growth\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\x01 \x01(\x03R\tsizeBytes\x12#\n" +
+	"\rhistory_bytes\x18\x02 \x01(\x03R\fhistoryBytes\x123\n" +
+	"\bprefixes\x18\x03 \x03(\v2\x17.kvorum.v1.PrefixGrowthR\bprefixes\"P\n" +
+	"\fPrefixGrowth\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x12\n" +
+	"\x04keys\x18\x02 \x01(\x03R\x04keys\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x03R\x05bytes2I\n" +
 	"\aHistory\x12>\n" +
 	"\x03Key\x12\x19.kvorum.v1.HistoryRequest\x1a\x1a.kvorum.v1.HistoryResponse\"\x002\x94\x01\n" +
 	"\x04Past\x12F\n" +
@@ -1861,7 +2207,9 @@ const file_kvorum_keys_proto_rawDesc = "" +
 	"\x06Quotas\x12@\n" +
 	"\x03Set\x12\x1a.kvorum.v1.QuotaSetRequest\x1a\x1b.kvorum.v1.QuotaSetResponse\"\x00\x12I\n" +
 	"\x06Delete\x12\x1d.kvorum.v1.QuotaDeleteRequest\x1a\x1e.kvorum.v1.QuotaDeleteResponse\"\x00\x12C\n" +
-	"\x04List\x12\x1b.kvorum.v1.QuotaListRequest\x1a\x1c.kvorum.v1.QuotaListResponse\"\x00B(Z&github.com/kvorum/kvorum/client/keyspbb\x06proto3"
+	"\x04List\x12\x1b.kvorum.v1.QuotaListRequest\x1a\x1c.kvorum.v1.QuotaListResponse\"\x002F\n" +
+	"\x06DryRun\x12<\n" +
+	"\x03Txn\x12\x18.kvorum.v1.DryRunRequest\x1a\x19.kvorum.v1.DryRunResponse\"\x00B(Z&github.com/kvorum/kvorum/client/keyspbb\x06proto3"
 
 var (
 	file_kvorum_keys_proto_rawDescOnce sync.Once
@@ -1876,7 +2224,7 @@ func file_kvorum_keys_proto_rawDescGZIP() []byte {
 }
 
 var file_kvorum_keys_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kvorum_keys_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_kvorum_keys_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_kvorum_keys_proto_goTypes = []any{
 	(SizeRow_Kind)(0),                   // 0: kvorum.v1.SizeRow.Kind
 	(*Attribution)(nil),                 // 1: kvorum.v1.Attribution
@@ -1902,19 +2250,25 @@ var file_kvorum_keys_proto_goTypes = []any{
 	(*QuotaListResponse)(nil),           // 21: kvorum.v1.QuotaListResponse
 	(*UndoCheckRequest)(nil),            // 22: kvorum.v1.UndoCheckRequest
 	(*UndoCheckResponse)(nil),           // 23: kvorum.v1.UndoCheckResponse
-	(*etcdserverpb.ResponseHeader)(nil), // 24: etcdserverpb.ResponseHeader
-	(*mvccpb.KeyValue)(nil),             // 25: mvccpb.KeyValue
-	(*etcdserverpb.RangeRequest)(nil),   // 26: etcdserverpb.RangeRequest
-	(*etcdserverpb.RangeResponse)(nil),  // 27: etcdserverpb.RangeResponse
+	(*DryRunRequest)(nil),               // 24: kvorum.v1.DryRunRequest
+	(*WriteSize)(nil),                   // 25: kvorum.v1.WriteSize
+	(*DryRunResponse)(nil),              // 26: kvorum.v1.DryRunResponse
+	(*Growth)(nil),                      // 27: kvorum.v1.Growth
+	(*PrefixGrowth)(nil),                // 28: kvorum.v1.PrefixGrowth
+	(*etcdserverpb.ResponseHeader)(nil), // 29: etcdserverpb.ResponseHeader
+	(*mvccpb.KeyValue)(nil),             // 30: mvccpb.KeyValue
+	(*etcdserverpb.RangeRequest)(nil),   // 31: etcdserverpb.RangeRequest
+	(*etcdserverpb.RangeResponse)(nil),  // 32: etcdserverpb.RangeResponse
+	(*etcdserverpb.TxnRequest)(nil),     // 33: etcdserverpb.TxnRequest
 }
 var file_kvorum_keys_proto_depIdxs = []int32{
-	24, // 0: kvorum.v1.HistoryResponse.header:type_name -> etcdserverpb.ResponseHeader
+	29, // 0: kvorum.v1.HistoryResponse.header:type_name -> etcdserverpb.ResponseHeader
 	4,  // 1: kvorum.v1.HistoryResponse.changes:type_name -> kvorum.v1.Change
 	1,  // 2: kvorum.v1.Change.attribution:type_name -> kvorum.v1.Attribution
-	25, // 3: kvorum.v1.Change.previous:type_name -> mvccpb.KeyValue
-	26, // 4: kvorum.v1.PastRangeRequest.range:type_name -> etcdserverpb.RangeRequest
+	30, // 3: kvorum.v1.Change.previous:type_name -> mvccpb.KeyValue
+	31, // 4: kvorum.v1.PastRangeRequest.range:type_name -> etcdserverpb.RangeRequest
 	5,  // 5: kvorum.v1.PastRangeRequest.at:type_name -> kvorum.v1.Moment
-	27, // 6: kvorum.v1.PastRangeResponse.range:type_name -> etcdserverpb.RangeResponse
+	32, // 6: kvorum.v1.PastRangeResponse.range:type_name -> etcdserverpb.RangeResponse
 	6,  // 7: kvorum.v1.PastRangeResponse.progress:type_name -> kvorum.v1.ArchiveProgress
 	5,  // 8: kvorum.v1.ChangesRequest.since:type_name -> kvorum.v1.Moment
 	5,  // 9: kvorum.v1.ChangesRequest.until:type_name -> kvorum.v1.Moment
@@ -1922,36 +2276,44 @@ var file_kvorum_keys_proto_depIdxs = []int32{
 	6,  // 11: kvorum.v1.ChangesResponse.progress:type_name -> kvorum.v1.ArchiveProgress
 	11, // 12: kvorum.v1.ChangesResponse.gap:type_name -> kvorum.v1.Gap
 	5,  // 13: kvorum.v1.SizesRequest.since:type_name -> kvorum.v1.Moment
-	24, // 14: kvorum.v1.SizesResponse.header:type_name -> etcdserverpb.ResponseHeader
+	29, // 14: kvorum.v1.SizesResponse.header:type_name -> etcdserverpb.ResponseHeader
 	14, // 15: kvorum.v1.SizesResponse.rows:type_name -> kvorum.v1.SizeRow
 	5,  // 16: kvorum.v1.SizesResponse.since:type_name -> kvorum.v1.Moment
 	0,  // 17: kvorum.v1.SizeRow.kind:type_name -> kvorum.v1.SizeRow.Kind
-	24, // 18: kvorum.v1.QuotaSetResponse.header:type_name -> etcdserverpb.ResponseHeader
+	29, // 18: kvorum.v1.QuotaSetResponse.header:type_name -> etcdserverpb.ResponseHeader
 	15, // 19: kvorum.v1.QuotaSetResponse.quota:type_name -> kvorum.v1.Quota
-	24, // 20: kvorum.v1.QuotaDeleteResponse.header:type_name -> etcdserverpb.ResponseHeader
-	24, // 21: kvorum.v1.QuotaListResponse.header:type_name -> etcdserverpb.ResponseHeader
+	29, // 20: kvorum.v1.QuotaDeleteResponse.header:type_name -> etcdserverpb.ResponseHeader
+	29, // 21: kvorum.v1.QuotaListResponse.header:type_name -> etcdserverpb.ResponseHeader
 	15, // 22: kvorum.v1.QuotaListResponse.quotas:type_name -> kvorum.v1.Quota
-	2,  // 23: kvorum.v1.History.Key:input_type -> kvorum.v1.HistoryRequest
-	7,  // 24: kvorum.v1.Past.Range:input_type -> kvorum.v1.PastRangeRequest
-	9,  // 25: kvorum.v1.Past.Changes:input_type -> kvorum.v1.ChangesRequest
-	22, // 26: kvorum.v1.Undo.Check:input_type -> kvorum.v1.UndoCheckRequest
-	12, // 27: kvorum.v1.Sizes.List:input_type -> kvorum.v1.SizesRequest
-	16, // 28: kvorum.v1.Quotas.Set:input_type -> kvorum.v1.QuotaSetRequest
-	18, // 29: kvorum.v1.Quotas.Delete:input_type -> kvorum.v1.QuotaDeleteRequest
-	20, // 30: kvorum.v1.Quotas.List:input_type -> kvorum.v1.QuotaListRequest
-	3,  // 31: kvorum.v1.History.Key:output_type -> kvorum.v1.HistoryResponse
-	8,  // 32: kvorum.v1.Past.Range:output_type -> kvorum.v1.PastRangeResponse
-	10, // 33: kvorum.v1.Past.Changes:output_type -> kvorum.v1.ChangesResponse
-	23, // 34: kvorum.v1.Undo.Check:output_type -> kvorum.v1.UndoCheckResponse
-	13, // 35: kvorum.v1.Sizes.List:output_type -> kvorum.v1.SizesResponse
-	17, // 36: kvorum.v1.Quotas.Set:output_type -> kvorum.v1.QuotaSetResponse
-	19, // 37: kvorum.v1.Quotas.Delete:output_type -> kvorum.v1.QuotaDeleteResponse
-	21, // 38: kvorum.v1.Quotas.List:output_type -> kvorum.v1.QuotaListResponse
-	31, // [31:39] is the sub-list for method output_type
-	23, // [23:31] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	33, // 23: kvorum.v1.DryRunRequest.txn:type_name -> etcdserverpb.TxnRequest
+	25, // 24: kvorum.v1.DryRunRequest.sizes:type_name -> kvorum.v1.WriteSize
+	27, // 25: kvorum.v1.DryRunRequest.growth:type_name -> kvorum.v1.Growth
+	29, // 26: kvorum.v1.DryRunResponse.header:type_name -> etcdserverpb.ResponseHeader
+	27, // 27: kvorum.v1.DryRunResponse.growth:type_name -> kvorum.v1.Growth
+	28, // 28: kvorum.v1.Growth.prefixes:type_name -> kvorum.v1.PrefixGrowth
+	2,  // 29: kvorum.v1.History.Key:input_type -> kvorum.v1.HistoryRequest
+	7,  // 30: kvorum.v1.Past.Range:input_type -> kvorum.v1.PastRangeRequest
+	9,  // 31: kvorum.v1.Past.Changes:input_type -> kvorum.v1.ChangesRequest
+	22, // 32: kvorum.v1.Undo.Check:input_type -> kvorum.v1.UndoCheckRequest
+	12, // 33: kvorum.v1.Sizes.List:input_type -> kvorum.v1.SizesRequest
+	16, // 34: kvorum.v1.Quotas.Set:input_type -> kvorum.v1.QuotaSetRequest
+	18, // 35: kvorum.v1.Quotas.Delete:input_type -> kvorum.v1.QuotaDeleteRequest
+	20, // 36: kvorum.v1.Quotas.List:input_type -> kvorum.v1.QuotaListRequest
+	24, // 37: kvorum.v1.DryRun.Txn:input_type -> kvorum.v1.DryRunRequest
+	3,  // 38: kvorum.v1.History.Key:output_type -> kvorum.v1.HistoryResponse
+	8,  // 39: kvorum.v1.Past.Range:output_type -> kvorum.v1.PastRangeResponse
+	10, // 40: kvorum.v1.Past.Changes:output_type -> kvorum.v1.ChangesResponse
+	23, // 41: kvorum.v1.Undo.Check:output_type -> kvorum.v1.UndoCheckResponse
+	13, // 42: kvorum.v1.Sizes.List:output_type -> kvorum.v1.SizesResponse
+	17, // 43: kvorum.v1.Quotas.Set:output_type -> kvorum.v1.QuotaSetResponse
+	19, // 44: kvorum.v1.Quotas.Delete:output_type -> kvorum.v1.QuotaDeleteResponse
+	21, // 45: kvorum.v1.Quotas.List:output_type -> kvorum.v1.QuotaListResponse
+	26, // 46: kvorum.v1.DryRun.Txn:output_type -> kvorum.v1.DryRunResponse
+	38, // [38:47] is the sub-list for method output_type
+	29, // [29:38] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_kvorum_keys_proto_init() }
@@ -1965,9 +2327,9 @@ func file_kvorum_keys_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvorum_keys_proto_rawDesc), len(file_kvorum_keys_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   23,
+			NumMessages:   28,
 			NumExtensions: 0,
-			NumServices:   5,
+			NumServices:   6,
 		},
 		GoTypes:           file_kvorum_keys_proto_goTypes,
 		DependencyIndexes: file_kvorum_keys_proto_depIdxs,

@@ -691,3 +691,113 @@ var Quotas_ServiceDesc = grpc.ServiceDesc{
 	Streams:  []grpc.StreamDesc{},
 	Metadata: "kvorum_keys.proto",
 }
+
+const (
+	DryRun_Txn_FullMethodName = "/kvorum.v1.DryRun/Txn"
+)
+
+// DryRunClient is the client API for DryRun service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// DryRun predicts whether the member would accept a series of transactions.
+type DryRunClient interface {
+	// Txn checks the next transaction of a series, and writes nothing. It fails with the error of the
+	// real transaction if that lacks a permission or is too large, or during a CORRUPT alarm.
+	Txn(ctx context.Context, in *DryRunRequest, opts ...grpc.CallOption) (*DryRunResponse, error)
+}
+
+type dryRunClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewDryRunClient(cc grpc.ClientConnInterface) DryRunClient {
+	return &dryRunClient{cc}
+}
+
+func (c *dryRunClient) Txn(ctx context.Context, in *DryRunRequest, opts ...grpc.CallOption) (*DryRunResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DryRunResponse)
+	err := c.cc.Invoke(ctx, DryRun_Txn_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// DryRunServer is the server API for DryRun service.
+// All implementations must embed UnimplementedDryRunServer
+// for forward compatibility.
+//
+// DryRun predicts whether the member would accept a series of transactions.
+type DryRunServer interface {
+	// Txn checks the next transaction of a series, and writes nothing. It fails with the error of the
+	// real transaction if that lacks a permission or is too large, or during a CORRUPT alarm.
+	Txn(context.Context, *DryRunRequest) (*DryRunResponse, error)
+	mustEmbedUnimplementedDryRunServer()
+}
+
+// UnimplementedDryRunServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedDryRunServer struct{}
+
+func (UnimplementedDryRunServer) Txn(context.Context, *DryRunRequest) (*DryRunResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Txn not implemented")
+}
+func (UnimplementedDryRunServer) mustEmbedUnimplementedDryRunServer() {}
+func (UnimplementedDryRunServer) testEmbeddedByValue()                {}
+
+// UnsafeDryRunServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to DryRunServer will
+// result in compilation errors.
+type UnsafeDryRunServer interface {
+	mustEmbedUnimplementedDryRunServer()
+}
+
+func RegisterDryRunServer(s grpc.ServiceRegistrar, srv DryRunServer) {
+	// If the following call panics, it indicates UnimplementedDryRunServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&DryRun_ServiceDesc, srv)
+}
+
+func _DryRun_Txn_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DryRunRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DryRunServer).Txn(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: DryRun_Txn_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DryRunServer).Txn(ctx, req.(*DryRunRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// DryRun_ServiceDesc is the grpc.ServiceDesc for DryRun service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var DryRun_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "kvorum.v1.DryRun",
+	HandlerType: (*DryRunServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Txn",
+			Handler:    _DryRun_Txn_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "kvorum_keys.proto",
+}

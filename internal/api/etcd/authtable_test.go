@@ -236,6 +236,8 @@ func authRows() []authRow {
 			"kvorum.v1.Quotas/Set", "plain", &keyspb.QuotaSetRequest{Prefix: a, MaxKeys: 9},
 			onlyRoot, nil,
 		},
+		{"kvorum.v1.DryRun/Txn", "plain", dryRunOfPut(a), onlyUser, nil},
+		{"kvorum.v1.DryRun/Txn", "another key", dryRunOfPut([]byte("z")), onlyRoot, nil},
 		{"kvorum.v1.Quotas/List", "plain", &keyspb.QuotaListRequest{}, users, nil},
 		{"kvorum.v1.Quotas/Delete", "plain", &keyspb.QuotaDeleteRequest{Prefix: a}, onlyRoot, nil},
 
@@ -581,5 +583,13 @@ func TestCredentialFormats(t *testing.T) {
 	}
 	if slices.Contains([]string{tokens["user"], tokens["root"]}, tokens["wrong"]) {
 		t.Error("two users have the same token")
+	}
+}
+
+func dryRunOfPut(key []byte) *keyspb.DryRunRequest {
+	put := &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key}}
+	return &keyspb.DryRunRequest{
+		Txn:   &pb.TxnRequest{Success: []*pb.RequestOp{{Request: put}}},
+		Sizes: []*keyspb.WriteSize{{}},
 	}
 }

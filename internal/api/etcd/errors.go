@@ -232,7 +232,7 @@ func Status(err error) error {
 	if errors.Is(err, store.ErrQuotaExceeded) {
 		return quotaExceeded(err)
 	}
-	if errors.Is(err, store.ErrInvalidQuota) {
+	if errors.Is(err, store.ErrInvalidQuota) || errors.Is(err, request.ErrInvalidDryRun) {
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
 	if errors.Is(err, keys.ErrNoHistory) {

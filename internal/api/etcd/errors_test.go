@@ -172,6 +172,7 @@ func TestErrorsOutsideTheTable(t *testing.T) {
 			"etcdserver: request timed out",
 		},
 		{&store.QuotaError{}, codes.ResourceExhausted, "etcdserver: mvcc: database space exceeded"},
+		{request.ErrInvalidDryRun, codes.InvalidArgument, request.ErrInvalidDryRun.Error()},
 		{store.ErrInvalidQuota, codes.InvalidArgument, "invalid quota"},
 		{
 			fmt.Errorf("range: %w", store.ErrCompacted), codes.OutOfRange,

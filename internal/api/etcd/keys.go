@@ -95,6 +95,19 @@ func (s *quotasServer) List(
 	return respond(s.member.QuotaList(ctx, req))
 }
 
+// dryRunServer implements the kvorum.v1.DryRun service.
+type dryRunServer struct {
+	keyspb.UnimplementedDryRunServer
+	member KeyService
+}
+
+// Txn checks a transaction.
+func (s *dryRunServer) Txn(
+	ctx context.Context, req *keyspb.DryRunRequest,
+) (*keyspb.DryRunResponse, error) {
+	return respond(s.member.DryRun(ctx, req))
+}
+
 // quotaExceeded returns the status for store.ErrQuotaExceeded. It has the code and the message of
 // etcd's "database space exceeded", which clients match, and names the quota in its details.
 func quotaExceeded(err error) error {

@@ -69,6 +69,7 @@ type KeyService interface {
 	QuotaSet(context.Context, *keyspb.QuotaSetRequest) (*keyspb.QuotaSetResponse, error)
 	QuotaDelete(context.Context, *keyspb.QuotaDeleteRequest) (*keyspb.QuotaDeleteResponse, error)
 	QuotaList(context.Context, *keyspb.QuotaListRequest) (*keyspb.QuotaListResponse, error)
+	DryRun(context.Context, *keyspb.DryRunRequest) (*keyspb.DryRunResponse, error)
 	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
 	RangeStream(context.Context, *pb.RangeRequest, func(*pb.RangeStreamResponse) error) error
 	Put(context.Context, *pb.PutRequest) (*pb.PutResponse, error)

@@ -41,6 +41,7 @@ func Register(r grpc.ServiceRegistrar, m *Member) *Services {
 	keyspb.RegisterUndoServer(r, &undoServer{member: m.Keys})
 	keyspb.RegisterSizesServer(r, &sizesServer{member: m.Keys})
 	keyspb.RegisterQuotasServer(r, &quotasServer{member: m.Keys})
+	keyspb.RegisterDryRunServer(r, &dryRunServer{member: m.Keys})
 	pb.RegisterMaintenanceServer(statusRegistrar{r}, &maintenanceServer{
 		MaintenanceService: m.Maintenance, MonitorService: m.Monitor, ClusterService: m.Cluster,
 		snapshots: m.Snapshots,

@@ -419,8 +419,8 @@ func TestServices(t *testing.T) {
 		"etcdserverpb.Auth", "etcdserverpb.Cluster", "etcdserverpb.KV", "etcdserverpb.Lease",
 		"etcdserverpb.Maintenance", "etcdserverpb.Watch", "grpc.health.v1.Health",
 		"grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection",
-		"kvorum.v1.History", "kvorum.v1.Members", "kvorum.v1.Past", "kvorum.v1.Quotas",
-		"kvorum.v1.Sizes", "kvorum.v1.Undo", "kvorum.v1.Witnesses",
+		"kvorum.v1.DryRun", "kvorum.v1.History", "kvorum.v1.Members", "kvorum.v1.Past",
+		"kvorum.v1.Quotas", "kvorum.v1.Sizes", "kvorum.v1.Undo", "kvorum.v1.Witnesses",
 		"v3electionpb.Election", "v3lockpb.Lock",
 	}
 	if !slices.Equal(got, want) {

@@ -116,7 +116,7 @@ func (a *applier) checkGrowth(deletes []*pb.DeleteRangeRequest) error {
 	}
 	for _, row := range t.checked {
 		grows := row.growth.Keys > 0 || row.growth.Bytes > 0
-		if grows && row.exceededBy(row.growth) == nil {
+		if grows && row.ExceededBy(row.growth) == nil {
 			row.RejectedGrowth = mvcc.Usage{} // the quota accepts writes again
 		}
 	}
@@ -134,11 +134,11 @@ func (t *quotaTable) clearChecked() {
 // checkRow checks the current command against one quota, and records a rejection.
 func (a *applier) checkRow(row *quotaRow, deletes []*pb.DeleteRangeRequest) error {
 	// Measuring the deletes visits all of their keys, so it is avoided if the puts fit anyway.
-	if row.exceededBy(row.growth) == nil {
+	if row.ExceededBy(row.growth) == nil {
 		return nil
 	}
 	growth := row.growth.Sub(a.freedBy(deletes, row.Prefix))
-	exceeded := row.exceededBy(growth)
+	exceeded := row.ExceededBy(growth)
 	if exceeded == nil || row.allowsDeletion(growth) {
 		return nil
 	}
@@ -154,9 +154,9 @@ func (a *applier) checkRow(row *quotaRow, deletes []*pb.DeleteRangeRequest) erro
 	return exceeded
 }
 
-// exceededBy returns the limit that the growth would exceed, or nil. A limit counts only if its
+// ExceededBy returns the limit that the growth would exceed, or nil. A limit counts only if its
 // own measure grows, so that a prefix above the limit can still shrink.
-func (q *Quota) exceededBy(growth mvcc.Usage) *QuotaError {
+func (q *Quota) ExceededBy(growth mvcc.Usage) *QuotaError {
 	after := q.Usage.Add(growth)
 	switch {
 	case growth.Keys > 0 && q.MaxKeys > 0 && after.Keys > q.MaxKeys:

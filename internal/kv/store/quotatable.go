@@ -47,7 +47,7 @@ type Quota struct {
 
 // Rejecting reports whether the last write that would have increased the usage was rejected, and
 // still does not fit.
-func (q *Quota) Rejecting() bool { return q.exceededBy(q.RejectedGrowth) != nil }
+func (q *Quota) Rejecting() bool { return q.ExceededBy(q.RejectedGrowth) != nil }
 
 func (q *Quota) key() []byte { return []byte(metaQuota + q.Prefix) }
 

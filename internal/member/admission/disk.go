@@ -11,6 +11,8 @@ type Disk interface {
 	Reserve(ctx context.Context, sizeBytes int64) error
 	// Release ends a reservation when the write has ended. It does not block.
 	Release(sizeBytes int64)
+	// Predict returns an error if writes that add sizeBytes in all would be rejected.
+	Predict(sizeBytes int64) error
 }
 
 func (c *Cluster) admitDisk(t *Ticket) error {

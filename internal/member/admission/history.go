@@ -8,6 +8,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/kubeobject"
@@ -53,30 +54,39 @@ func (c *Cluster) admitHistory(t *Ticket) error {
 	if t.Kind != Write {
 		return nil
 	}
-	s, quota := c.member.Store, c.member.Quota()
-	if quota > 0 && s.SizeBytes() >= quota/10*9 && command.Cost(t.Message) > 0 &&
-		!c.member.Compacts() && len(s.Quotas()) > 0 {
+	if c.limitsHistory(t.Message, c.member.Store.SizeBytes()) {
 		return ErrWait
 	}
 	return nil
 }
 
+// limitsHistory reports whether the shares of history apply to a write to a database of sizeBytes.
+func (c *Cluster) limitsHistory(req proto.Message, sizeBytes int64) bool {
+	quota := c.member.Quota()
+	return quota > 0 && sizeBytes >= quota/10*9 && command.Cost(req) > 0 &&
+		!c.member.Compacts() && len(c.member.Store.Quotas()) > 0
+}
+
 // checkHistory rejects a write that puts a key under a prefix that exceeds its share. The steps of
 // a deletion in Kubernetes, which any client can forge, may use half of the last tenth.
-func (c *Cluster) checkHistory(ctx context.Context, t *Ticket) (err error) {
+func (c *Cluster) checkHistory(ctx context.Context, t *Ticket) error {
 	if err := c.member.Authorize(ctx, *t.Caller, t.Message); err != nil {
 		return err
 	}
+	return c.checkHistoryShare(t.Message, c.member.Store.SizeBytes())
+}
+
+func (c *Cluster) checkHistoryShare(req proto.Message, sizeBytes int64) (err error) {
 	exceeded := c.prefixesOverShare()
-	allowsDeletion := c.member.Store.SizeBytes() < c.member.Quota()/20*19
-	traffic.Walk(t.Message, nil, func(op, _ any) {
+	allowsDeletion := sizeBytes < c.member.Quota()/20*19
+	traffic.Walk(req, nil, func(op, _ any) {
 		put, ok := op.(*pb.PutRequest)
 		covers := func(prefix string) bool { return strings.HasPrefix(string(put.Key), prefix) }
 		if !ok || !slices.ContainsFunc(exceeded, covers) {
 			return
 		}
 		isStep := allowsDeletion &&
-			(kubeobject.IsEncrypted(put.Value) || kubeobject.IsDeleting(t.Message, put))
+			(kubeobject.IsEncrypted(put.Value) || kubeobject.IsDeleting(req, put))
 		if !isStep {
 			err = ErrHistoryShare
 		}
@@ -114,7 +124,9 @@ func (c *Cluster) prefixesOverShare() []string {
 			h.exceeded = append(h.exceeded, q.Prefix)
 		}
 	}
-	if len(h.exceeded) > 0 && h.warning.isDue() {
+	// A dry run gets here while the database still has space.
+	isNearlyFull := c.member.Store.SizeBytes() >= c.member.Quota()/10*9
+	if len(h.exceeded) > 0 && isNearlyFull && h.warning.isDue() {
 		c.member.Logger.Warn("database is nearly full; rejecting writes under the prefixes with "+
 			"the most history", "prefixes", h.exceeded,
 			"advice", "raise the quota, or compact the history ("+health.CompactionRisk+")")

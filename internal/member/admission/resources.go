@@ -29,6 +29,7 @@ type Shares interface {
 	TryReserve(costBytes int64) bool
 	Reserve(ctx context.Context, req proto.Message, costBytes int64) error
 	Release(costBytes int64)
+	Predict(Forecast) (compacts bool, err error)
 	LeasedKeyBytes() int64
 }
 

@@ -19,6 +19,7 @@ type fakeShares struct{ reserved, leased int64 }
 
 func (*fakeShares) ResourceOf(req proto.Message) string { return string(req.(*pb.PutRequest).Key) }
 func (*fakeShares) TryReserve(int64) bool               { return false }
+func (*fakeShares) Predict(Forecast) (bool, error)      { return false, nil }
 func (s *fakeShares) LeasedKeyBytes() int64             { return s.leased }
 func (s *fakeShares) Release(costBytes int64)           { s.reserved -= costBytes }
 

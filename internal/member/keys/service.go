@@ -7,6 +7,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -82,6 +83,13 @@ func (s *Service) DeleteRange(
 // Txn executes a transaction. A read-only transaction is not proposed to Raft.
 func (s *Service) Txn(ctx context.Context, req *pb.TxnRequest) (*pb.TxnResponse, error) {
 	return request.Call[*pb.TxnResponse](ctx, s.Requests, req)
+}
+
+// DryRun predicts whether the member would accept the next transaction of a series.
+func (s *Service) DryRun(
+	ctx context.Context, req *keyspb.DryRunRequest,
+) (*keyspb.DryRunResponse, error) {
+	return s.Requests.DryRun(ctx, req)
 }
 
 // Compact discards the history before req.Revision. The revisions are removed in the background. If

@@ -36,6 +36,8 @@ var (
 type Store interface {
 	FeatureLevel() uint64
 	Quotas() []store.Quota
+	SizeBytes() int64
+	HistoryBytes() int64
 	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
 	RangeInMemory(*pb.RangeRequest) *pb.RangeResponse
 	RangeOrSend(context.Context, *pb.RangeRequest, store.RangeSender) (*pb.RangeResponse, error)

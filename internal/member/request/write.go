@@ -126,13 +126,9 @@ func (w *pendingWrite) propose(by *pb.RequestHeader) error {
 	if !isChecked && !w.hasAwaitedClock {
 		return errClockUnchecked
 	}
-	data, err := command.EncodeAs(w.req, w.sent, by, source)
+	data, err := w.encode(by, source)
 	if err != nil {
 		return err
-	}
-	if size := len(data) - command.AttributionBytes(source); size > p.local.MaxRequestBytes() {
-		return fmt.Errorf("%w: got %d bytes, the limit is %d", ErrRequestTooLarge, size,
-			p.local.MaxRequestBytes())
 	}
 	if w.hasDeletionMark {
 		data = command.AppendDeletionMark(data)
@@ -146,6 +142,19 @@ func (w *pendingWrite) propose(by *pb.RequestHeader) error {
 		p.failed.Add(1)
 	}
 	return err
+}
+
+// encode returns the command for the request, unless it is too large.
+func (w *pendingWrite) encode(by *pb.RequestHeader, source []byte) ([]byte, error) {
+	data, err := command.EncodeAs(w.req, w.sent, by, source)
+	if err != nil {
+		return nil, err
+	}
+	limit := w.pipeline.local.MaxRequestBytes()
+	if size := len(data) - command.AttributionBytes(source); size > limit {
+		return nil, fmt.Errorf("%w: got %d bytes, the limit is %d", ErrRequestTooLarge, size, limit)
+	}
+	return data, nil
 }
 
 // Done implements Pending.

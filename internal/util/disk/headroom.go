@@ -91,5 +91,9 @@ func (h Headroom) GrantBytes() int64 {
 	return spareBytes / fastShare
 }
 
+// SpareBytesOf is the inverse of GrantBytes for a disk that is short of space. It returns the free
+// space above the reserve.
+func SpareBytesOf(grantBytes int64) int64 { return grantBytes * slowShare }
+
 // LargestWriteBytes returns the limit for a single write that exceeds GrantBytes.
 func (h Headroom) LargestWriteBytes() int64 { return (h.FreeBytes - h.ReserveBytes()/2) / 2 }
