@@ -40,7 +40,15 @@ func TestMain(m *testing.M) {
 		os.Unsetenv(name)
 	}
 	setUpParallelTests()
-	os.Exit(m.Run())
+	// Saved plans must neither reach the developer's home nor come from it.
+	state, err := os.MkdirTemp("", "kvorum-state")
+	if err != nil {
+		panic(err)
+	}
+	os.Setenv("XDG_STATE_HOME", state)
+	status := m.Run()
+	os.RemoveAll(state)
+	os.Exit(status)
 }
 
 // result is the outcome of a command line.

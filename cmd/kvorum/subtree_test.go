@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -20,7 +21,8 @@ func TestSubtree(t *testing.T) {
 	datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 		line, stdin, _ := strings.Cut(d.Input, "\n")
 		r := runLine(t, stdin, strings.Fields(strings.ReplaceAll(line, "TMP/", dir))...)
-		return strings.ReplaceAll(r.String(), " --endpoints=http://"+s.client, "")
+		out := regexp.MustCompile(`resume \S+`).ReplaceAllString(r.String(), "resume PLAN")
+		return strings.ReplaceAll(out, " --endpoints=http://"+s.client, "")
 	})
 }
 

@@ -55,7 +55,7 @@ func TestUndoSkipsWhatTheUserHasNotSeen(t *testing.T) {
 	expectOutput(t, s, "undo x/ --revert 6 --yes", exitFailure, "has not changed any")
 	for _, line := range []string{
 		"undo --to 4 --yes", "undo --revert 5-6 --yes", "undo s/ --yes", "undo s/ --to soon",
-		"undo s/ --to 4 --revert 5", "undo s/ t/ --to 4", "undo s/ --to 2999-01-01",
+		"undo s/ --to 4 --revert 5", "undo s/ --to 2999-01-01",
 		"undo s/ --revert 5 6 --yes", "diff s/ --from 5 --to 4",
 	} {
 		expectOutput(t, s, line, exitUsage, "")
@@ -115,7 +115,7 @@ func TestPastOfAPrefixSurvivesCompaction(t *testing.T) {
 			"history a/ --prefix --since 1h":          history + first,
 			"history a/ --prefix --since 1 --limit 1": "add --before 6\n$",
 			"undo a/ --dry-run --to " + good:          `~ a/x = "good" \(was "bad"\)\n- a/y`,
-			"undo b/ --dry-run --revert 7":            `~ b/x = "good"`,
+			"undo a/ --dry-run --revert 5":            `~ a/x = "good"`,
 		} {
 			expectOutput(t, s, line+" --user=ada:pw", 0, want)
 		}

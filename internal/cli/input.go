@@ -42,8 +42,8 @@ var runsProgram = []string{"lock", "elect", "elector", "guard"}
 var (
 	pathFlags = []string{
 		"archive", "archive-key", "bundle", "cacert", "cert", "config-file", "data-dir", "dir",
-		"env-file", "header-file", "key", "kubeconfig", "manifest", "rebuild-from", "report",
-		"wal-dir", "witness",
+		"env-file", "header-file", "key", "kubeconfig", "manifest", "plan-dir", "rebuild-from",
+		"report", "wal-dir", "witness",
 	}
 	pathArguments = []string{"init", "guard", "disk", "inspect", "log", "state"}
 )

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -110,6 +112,12 @@ type State interface {
 
 // State returns the member's replicated state.
 func (s *Server) State() State { return s.store }
+
+// PlanDir returns the directory for the console's unfinished undos, which may not exist.
+func (s *Server) PlanDir() (vfs.FS, string) {
+	fs := s.cfg.FS
+	return fs, fs.PathJoin(datadir.Home(fs, s.cfg.DataDir), datadir.PlansDir)
+}
 
 // Ready is closed once the member serves clients; see local.Member.Ready.
 func (s *Server) Ready() <-chan struct{} { return s.Local.Ready() }

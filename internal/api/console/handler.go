@@ -122,6 +122,7 @@ func New(m *Member, cfg Config) http.Handler {
 	mux.Handle(exportPath, h.subtreeHandler(h.export))
 	mux.Handle(changeSetsPath, jsonHandler(h.changeSets))
 	mux.Handle(momentsPath, jsonHandler(h.moments))
+	mux.Handle(undoPlansPath, jsonHandler(h.undoPlans))
 	mux.Handle(metricsPath, jsonHandler(h.metrics))
 	mux.Handle(sizesPath, jsonHandler(h.sizes))
 	mux.Handle(quotasPath, jsonHandler(h.quotas))

@@ -34,14 +34,16 @@ type Member struct {
 	Snapshots   etcd.SnapshotService
 	Monitor     MonitorService
 	Reports     Reports
+	Plans       PlanDir
 }
 
 // MemberOf returns the services of s.
 func MemberOf(s *member.Server) *Member {
+	fs, plans := s.PlanDir()
 	return &Member{
 		Local: s.Local, Auth: s.Auth, Accounts: s.Accounts, Keys: s.Keys, Watches: s.Watches,
 		Leases: s.Leases, Cluster: s.Cluster, Maintenance: s.Maintenance, Snapshots: s.Snapshots,
-		Monitor: s.Monitor, Reports: s.Reports,
+		Monitor: s.Monitor, Reports: s.Reports, Plans: PlanDir{fs, plans, s.Disk.Predict},
 	}
 }
 

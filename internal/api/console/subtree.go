@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/api/rest"
 	"github.com/kvorum/kvorum/internal/member/keys"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
+	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -80,10 +81,14 @@ func failSubtree(w http.ResponseWriter, err error) {
 		fail(w, http.StatusRequestEntityTooLarge, "too_large",
 			fmt.Sprintf("too much data for the console, which handles %d MiB of keys, or %d MiB "+
 				"in a revert: use the kvorum command", maxSubtreeBytes>>20, maxRevertBytes>>20))
-	case errors.Is(err, subtree.ErrQuota):
+	case errors.Is(err, subtree.ErrNoRoom):
 		fail(w, http.StatusInsufficientStorage, "quota_exceeded", err.Error())
+	case disk.IsInsufficient(err):
+		fail(w, http.StatusInsufficientStorage, "quota_exceeded", "the member lacks the disk space "+
+			"to save the plan, so nothing was written: use the kvorum command")
 	case errors.Is(err, subtree.ErrExists), errors.Is(err, subtree.ErrLeased),
-		errors.Is(err, subtree.ErrConflict):
+		errors.Is(err, subtree.ErrConflict), errors.Is(err, subtree.ErrOtherCluster),
+		errors.Is(err, subtree.ErrBadPlan):
 		fail(w, http.StatusConflict, "conflict", err.Error())
 	case errors.Is(err, keys.ErrNoHistory), errors.Is(err, subtree.ErrCannotUndo):
 		fail(w, http.StatusGone, "no_history", err.Error())
@@ -199,18 +204,16 @@ func (h *handler) plan(r *http.Request) (any, error) {
 		Changes:      list(p.Changes[:min(len(p.Changes), maxPreviewChanges)], plannedChangeOf),
 		Transactions: []planTransaction{},
 	}
-	batches, err := h.subtrees().Batches(r.Context(), p)
+	schedule, err := h.subtrees().Check(r.Context(), p)
 	if err != nil {
 		return nil, err
 	}
-	for _, b := range batches {
-		request, err := protojson.Marshal(b.Txn)
-		if err != nil {
-			return nil, err
-		}
-		out.Transactions = append(out.Transactions, planTransaction{len(b.Changes), request})
-	}
-	return out, nil
+	err = h.subtrees().EachBatch(r.Context(), p, schedule, func(b subtree.Batch) error {
+		request, err := protojson.Marshal(b.Txn())
+		out.Transactions = append(out.Transactions, planTransaction{len(b), request})
+		return err
+	})
+	return out, err
 }
 
 func (h *handler) makePlan(ctx context.Context, req planRequest) (*subtree.Plan, error) {

@@ -15,7 +15,7 @@ import (
 const (
 	undoPath = dataPath + "undo"
 	// maxRevertBytes limits the changes of a revert, which are held in memory. The return to a
-	// moment has no limit, because it is planned and applied in parts.
+	// moment has no limit, because its plan goes to a file in parts.
 	maxRevertBytes = 32 << 20
 	// maxNamedSkips limits the skipped keys that a result names for each reason.
 	maxNamedSkips = 10
@@ -31,8 +31,12 @@ type undoRequest struct {
 	Revert        string
 	Seen          int64
 	IncludeLeased bool `json:"include_leased"`
-	// Apply writes the changes that a preview at revision Seen has shown.
+	// Resume selects the rest of an unfinished undo, instead of the fields above.
+	Resume string
+	// Apply writes the changes that a preview at revision Seen has shown, or those of Resume.
 	Apply bool
+	// Discard deletes the undo in Resume.
+	Discard bool
 }
 
 // undoResult describes the changes of a preview, or those that were applied.
@@ -46,6 +50,8 @@ type undoResult struct {
 	SkippedKeys  map[subtree.Reason][][]byte `json:"skipped_keys"`
 	Transactions int                         `json:"transactions"`
 	Changes      []plannedChange             `json:"changes"`
+	// Compacts is set if the member compacts the history to make room for the changes.
+	Compacts bool `json:"compacts,omitempty"`
 	// Applied is the number of changes that are known to be written, in the revisions Revert.
 	Applied int    `json:"applied"`
 	Revert  string `json:"revert,omitempty"`
@@ -53,6 +59,8 @@ type undoResult struct {
 	// transaction may have been applied.
 	Error   string `json:"error,omitempty"`
 	Unknown bool   `json:"unknown,omitempty"`
+	// Resume identifies the undo if it is unfinished.
+	Resume string `json:"resume,omitempty"`
 }
 
 func (r *undoResult) skip(key string, reason subtree.Reason) {
@@ -62,13 +70,23 @@ func (r *undoResult) skip(key string, reason subtree.Reason) {
 	}
 }
 
+func (r *undoResult) add(changes []subtree.Change, isPreview bool) {
+	for _, c := range changes {
+		r.Counts[c.Action]++
+		if isPreview && len(r.Changes) < maxPreviewChanges {
+			r.Changes = append(r.Changes, plannedChangeOf(c))
+		}
+	}
+}
+
 // undoRun is one preview or execution of an undo. Its response has a JSON object on each line: any
 // number of {"progress": TEXT}, and then an undoResult.
 type undoRun struct {
-	out     *sender
-	source  subtree.Source
-	applier *subtree.Applier // nil for a preview
-	result  undoResult
+	*handler
+	req    undoRequest
+	out    *sender
+	source subtree.Source
+	result undoResult
 }
 
 func (h *handler) serveUndo(w http.ResponseWriter, r *http.Request) {
@@ -78,20 +96,18 @@ func (h *handler) serveUndo(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	u := &undoRun{
+		handler: h, req: req,
 		out: &sender{w: w, control: http.NewResponseController(w)}, source: h.subtrees(),
 		result: undoResult{
 			Counts: map[subtree.Action]int{}, Skipped: map[subtree.Reason]int{},
 			SkippedKeys: map[subtree.Reason][][]byte{}, Changes: []plannedChange{},
 		},
 	}
-	if req.Apply {
-		u.applier = &subtree.Applier{Execute: h.member.Keys.Txn, SkipConflicts: true}
-	}
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Accel-Buffering", "no")
 	err = u.run(r.Context(), options)
-	if err != nil && u.out.count == 0 && u.result.Applied == 0 {
+	if err != nil && u.out.count == 0 && u.result.Resume == "" {
 		failSubtree(w, err) // a status is still possible, and tells the page to sign in again
 		return
 	}
@@ -111,13 +127,16 @@ func (h *handler) readUndo(
 	if err == nil && req.Revert != "" {
 		err = o.Revert.Set(req.Revert)
 	}
-	if err == nil && req.Apply && req.Seen == 0 {
+	if err == nil && req.Apply && req.Seen == 0 && req.Resume == "" {
 		err = errors.New("apply requires seen, the revision of a preview")
+	}
+	if err == nil && req.Discard && (req.Resume == "" || req.Apply) {
+		err = errors.New("discard requires resume, and excludes apply")
 	}
 	if err != nil {
 		return req, o, fmt.Errorf("%w: %w", errBadSubtreeRequest, err)
 	}
-	if req.Apply && h.cfg.ReadOnly {
+	if (req.Apply || req.Discard) && h.cfg.ReadOnly {
 		return req, o, errReadOnly
 	}
 	o.Prefixes = []string{string(req.Prefix)}
@@ -133,47 +152,131 @@ func (u *undoRun) run(ctx context.Context, o subtree.UndoOptions) error {
 		u.progress("Reading the archive: " + terminal.Size(doneBytes))
 	}
 	u.source.Progress = func(done, _ int64) {
-		if u.result.Applied == 0 {
-			u.progress(fmt.Sprintf("%d keys compared", done))
+		u.progress(fmt.Sprintf("%d keys compared", done))
+	}
+	switch {
+	case u.req.Discard:
+		return u.discardPlan(ctx, u.req.Resume)
+	case u.req.Resume != "":
+		return u.resume(ctx)
+	}
+	return u.begin(ctx, o)
+}
+
+// begin saves and checks the whole plan before it writes the first key.
+func (u *undoRun) begin(ctx context.Context, o subtree.UndoOptions) error {
+	// This also keeps a caller who may not read the prefix from creating a file.
+	cluster, err := u.source.Header(ctx, o.Prefixes[0])
+	if err == nil && u.req.Apply {
+		err = u.checkPlanLimit(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	file, err := u.member.Plans.createDraft()
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if file.name == draftName {
+			_ = file.remove() // otherwise the next draft replaces it
 		}
+	}()
+	saved, err := subtree.CreatePlan(file, subtree.PlanHeader{
+		Operation: "undo", ClusterID: cluster.ClusterId, Revision: o.Seen,
+		Prefixes: [][]byte{[]byte(o.Prefixes[0])}, Limits: u.source.Limits,
+	})
+	if err != nil {
+		return err
 	}
 	plan, err := u.source.PlanUndoInParts(ctx, o, func(part *subtree.Plan) error {
-		return u.addPart(ctx, part)
-	})
-	if err == nil {
-		u.result.Revision, u.result.PastRevision = plan.Revision, plan.PastRevision
-	}
-	if u.applier != nil {
-		u.result.Applied = u.applier.Applied
-		for _, c := range u.applier.Skipped {
-			u.result.skip(c.Key, subtree.ChangedLater)
+		u.result.add(part.Changes, !u.req.Apply)
+		for _, k := range part.Skipped {
+			if k.Reason != subtree.ChangedLater { // saved reports those
+				u.result.skip(k.Key, k.Reason)
+			}
 		}
-		u.result.Revert = u.source.Shorten(ctx, o.Prefixes, u.applier.Revisions).String()
+		return saved.Add(part)
+	})
+	if err != nil {
+		return err
+	}
+	u.result.Revision, u.result.PastRevision = plan.Revision, plan.PastRevision
+	if err := saved.Seal(); err != nil {
+		return err
+	}
+	err = u.finish(ctx, file, saved)
+	if errors.Is(err, subtree.ErrNoRoom) {
+		return fmt.Errorf("%w; do not compact the history yet, because it holds the values to "+
+			"restore: \"kvorum undo\" saves them", err)
 	}
 	return err
 }
 
-func (u *undoRun) addPart(ctx context.Context, part *subtree.Plan) error {
-	for _, c := range part.Changes {
-		u.result.Counts[c.Action]++
-		if u.applier == nil && len(u.result.Changes) < maxPreviewChanges {
-			u.result.Changes = append(u.result.Changes, plannedChangeOf(c))
-		}
-	}
-	for _, k := range part.Skipped {
-		u.result.skip(k.Key, k.Reason)
-	}
-	batches, err := u.source.Batches(ctx, part)
-	u.result.Transactions += len(batches)
-	if err != nil || u.applier == nil {
+func (u *undoRun) resume(ctx context.Context) error {
+	file, err := u.openPlan(ctx, u.req.Resume)
+	if err != nil {
 		return err
 	}
-	u.applier.Source = u.source
-	u.applier.Progress = func(applied int) {
-		u.result.Applied = applied
-		u.progress(fmt.Sprintf("%d keys changed", applied))
+	defer file.close()
+	saved, err := subtree.OpenPlan(file)
+	if err == nil {
+		err = saved.CheckCluster(ctx, u.source)
 	}
-	return u.applier.Apply(ctx, batches)
+	if err != nil {
+		return err
+	}
+	u.result.Revision = saved.Revision
+	err = u.source.EachBatch(ctx, saved.Remaining(u.source), subtree.Schedule{},
+		func(b subtree.Batch) error {
+			u.result.add(b, !u.req.Apply)
+			u.progress("Comparing the keys")
+			return nil
+		})
+	if err != nil {
+		return err
+	}
+	return u.finish(ctx, file, saved)
+}
+
+// finish checks the rest of a plan, and applies it unless this is a preview.
+func (u *undoRun) finish(ctx context.Context, file *planFile, saved *subtree.SavedPlan) error {
+	defer file.close()
+	defer func() {
+		for _, k := range saved.Skipped() {
+			u.result.skip(k.Key, k.Reason)
+		}
+	}()
+	changes, checker := saved.Remaining(u.source), u.source
+	checker.Progress = func(done, _ int64) { u.progress(fmt.Sprintf("%d keys checked", done)) }
+	schedule, err := checker.Check(ctx, changes)
+	u.result.Transactions, u.result.Compacts = schedule.Transactions, schedule.Compacts
+	if err != nil || !u.req.Apply {
+		return err
+	}
+	if file.name == draftName {
+		if err := file.keep(); err != nil {
+			return err
+		}
+	}
+	a := subtree.Applier{
+		Source: u.source, Execute: u.member.Keys.Txn, SkipConflicts: true, Saved: saved,
+		Progress: func(applied int) { u.progress(fmt.Sprintf("%d keys changed", applied)) },
+	}
+	err = a.Apply(ctx, changes, schedule)
+	u.result.Applied = a.Applied
+	// Without all revisions, the revert would take back only a part.
+	if !saved.Unrecorded && (u.req.Resume == "" || len(a.Unneeded) == 0) {
+		prefixes := []string{string(saved.Prefixes[0])}
+		u.result.Revert = u.source.Shorten(ctx, prefixes, saved.Revisions).String()
+	}
+	if err == nil {
+		err = file.remove()
+	}
+	if err != nil {
+		u.result.Resume = file.id()
+	}
+	return err
 }
 
 func (u *undoRun) progress(text string) {

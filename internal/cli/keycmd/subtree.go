@@ -24,9 +24,9 @@ const subtreeAtomicityHelp = `
 
 The change is atomic if it fits in one transaction: by default, 128 keys (64 for a rename) and
 about 1.4 MiB. A larger change uses several transactions, so other clients can see it half done;
---atomic rejects it instead. A key that another client changes in the meantime is never
-overwritten: the command stops, and you can run it again to apply the remaining changes.
-Afterward, it prints the command that undoes the change.`
+--atomic rejects it instead. Such a change first saves its plan, and prints the command that
+finishes it after an interruption. A key that another client changes in the meantime is never
+overwritten: the command stops. Afterward, it prints the command that undoes the change.`
 
 // NewSubtreeCommand returns "kvorum subtree" and its subcommands.
 func NewSubtreeCommand() *cobra.Command {
@@ -40,7 +40,7 @@ An export has only keys and values. For a backup, use "kvorum snapshot save".`,
   kvorum subtree import app.yaml --dry-run
   kvorum subtree copy /app/staging/ /app/production/`,
 		newSubtreeExportCommand(), newSubtreeImportCommand(), newSubtreeCopyCommand(false),
-		newSubtreeCopyCommand(true))
+		newSubtreeCopyCommand(true), newSubtreeResumeCommand())
 }
 
 // explainSubtreeError adds the remedy to an error from reading or planning.
@@ -53,8 +53,8 @@ func explainSubtreeError(err error) error {
 	case errors.Is(err, subtree.ErrLeased):
 		return fmt.Errorf("%w; pass --keep-leases if the lease holders may write the destination",
 			err)
-	case errors.Is(err, subtree.ErrQuota):
-		return fmt.Errorf("%w; delete keys, or raise the limit with kvorum quota update", err)
+	case errors.Is(err, subtree.ErrOtherCluster):
+		return fmt.Errorf("%w; nothing was written: check --endpoints", err)
 	case errors.Is(err, subtree.ErrTooLarge):
 		return fmt.Errorf("%w; process longer prefixes one at a time", err)
 	}

@@ -124,10 +124,10 @@ func (c subtreeClient) Txn(ctx context.Context, req *pb.TxnRequest) (*pb.TxnResp
 	}
 }
 
-func (c subtreeClient) QuotaList(
-	ctx context.Context, req *keyspb.QuotaListRequest,
-) (*keyspb.QuotaListResponse, error) {
-	return sendSubtreeRequest(ctx, c, c.conn.QuotaList, req)
+func (c subtreeClient) DryRun(
+	ctx context.Context, req *keyspb.DryRunRequest,
+) (*keyspb.DryRunResponse, error) {
+	return sendSubtreeRequest(ctx, c, c.conn.DryRun, req)
 }
 
 func (c subtreeClient) KeyHistory(

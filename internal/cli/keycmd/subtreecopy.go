@@ -40,11 +40,10 @@ holder of a lease might not be allowed to write TO, the rename requires --keep-l
 		"include keys with a lease even if its holder might not be allowed to write TO")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		o.From, o.To = args[0], args[1]
-		var vacated string
 		if rename {
-			vacated = o.From
+			change.vacated = o.From
 		}
-		return change.run(cmd, vacated, func(s subtree.Source) (*subtree.Plan, error) {
+		return change.run(cmd, func(s subtree.Source) (*subtree.Plan, error) {
 			return s.PlanCopy(cmd.Context(), o)
 		})
 	}

@@ -40,7 +40,7 @@ and so on. Keys that already have the same value are not written. An updated key
 		if err != nil {
 			return err
 		}
-		return change.run(cmd, "", func(s subtree.Source) (*subtree.Plan, error) {
+		return change.run(cmd, func(s subtree.Source) (*subtree.Plan, error) {
 			return s.PlanImport(cmd.Context(), file, *prune)
 		})
 	}

@@ -48,25 +48,30 @@ func keyChangeOf(action subtree.Action, key []byte) subtreeKeyChange {
 	return subtreeKeyChange{Action: action, Key: text, KeyBase64: encoded}
 }
 
-// print prints the result of a change or of its dry run.
-func (c *subtreeChange) print(out io.Writer, p *preparedChange, rename bool) error {
-	txns := len(p.batches)
+func (c *subtreeChange) resultOf(p *preparedChange) subtreeResult {
+	txns := p.schedule.Transactions
 	r := subtreeResult{
 		DryRun: c.dryRun, Atomic: txns <= 1, Transactions: txns, Revision: p.Revision,
 		Created: p.Count(subtree.Create), Updated: p.Count(subtree.Update),
 		Deleted: p.Count(subtree.Delete), Unchanged: p.Unchanged, Leased: p.Leased,
 		Revert: p.revert.String(), Changes: []subtreeKeyChange{},
 	}
-	if rename {
+	if c.vacated != "" {
 		r.Deleted += len(p.Changes)
 	}
+	return r
+}
+
+// print prints the result of a change or of its dry run.
+func (c *subtreeChange) print(out io.Writer, p *preparedChange) error {
+	r := c.resultOf(p)
 	if c.output.JSON() {
 		r.addKeys(p.Plan)
 		return terminal.PrintJSON(out, r)
 	}
 	atomicity := "in one transaction (atomic)"
-	if txns > 1 {
-		atomicity = fmt.Sprintf("in %d transactions (not atomic)", txns)
+	if !r.Atomic {
+		atomicity = fmt.Sprintf("in %d transactions (not atomic)", r.Transactions)
 	}
 	switch {
 	case len(p.Changes) == 0:

@@ -33,11 +33,11 @@ func NewUndoCommand() *cobra.Command {
 	c := &undoCommand{}
 	cmd := &cobra.Command{
 		Use:   "undo [KEY|PREFIX...]",
-		Short: "Return a prefix to an earlier time, or revert revisions",
+		Short: "Return keys to an earlier time, or revert revisions",
 		Long: `Undo changes on the running cluster. The command shows what it will write, asks for a
 confirmation, and then prints the command that undoes the undo.
 
-  --to      returns all keys under PREFIX to a moment, and deletes those that were created since
+  --to      returns all selected keys to one moment, and deletes those that were created since
   --revert  takes back only the changes of some revisions, which "kvorum history" lists; PREFIX is
             optional for a single revision
 
@@ -50,9 +50,15 @@ another, run the command that --dry-run prints.
 Keys with a lease, such as locks, belong to its holder and are kept. With --include-leased, they are
 deleted, or restored with their lease if that still exists.
 
-An undo is atomic if it fits in one transaction: by default, 128 keys and about 1.4 MiB. It requires
-read and write permission on the keys. Leases, users and roles are not restored.` + momentHelp,
+An undo is atomic if it fits in one transaction: by default, 128 keys and about 1.4 MiB. A larger
+one first saves its plan with the values, and prints the "kvorum subtree resume" command that
+finishes it after any interruption or compaction. Quotas, disk space, alarms and permissions are
+checked before the first write, also by --dry-run.
+
+An undo requires read and write permission on the keys. Leases, users and roles are not
+restored.` + momentHelp,
 		Example: `  kvorum undo /shop/ --to 14:03
+  kvorum undo /shop/ /pay/ --to 14:03
   kvorum undo /shop/port --to 1h --dry-run
   kvorum undo --revert 1207
   kvorum undo /shop/ --revert 1200-1207`,
@@ -61,7 +67,7 @@ read and write permission on the keys. Leases, users and roles are not restored.
 	}
 	c.change = addSubtreeChangeFlags(cmd)
 	flags := cmd.Flags()
-	flags.Lookup("yes").Usage = "apply without a confirmation prompt; required without a terminal"
+	flags.Lookup("yes").Usage = confirmationUsage
 	flags.Var(&c.to, "to", "return the keys to this `moment`")
 	flags.Var(&c.options.Revert, "revert",
 		"take back these `revisions`, such as 120 or 120-127,130")
@@ -101,45 +107,19 @@ func (c *undoCommand) run(cmd *cobra.Command, args []string) error {
 	if err := c.readArguments(args); err != nil {
 		return err
 	}
-	p, err := c.change.prepare(cmd, func(s subtree.Source) (*subtree.Plan, error) {
-		return s.PlanUndo(cmd.Context(), c.options)
+	c.change.reviewedCommand, c.change.moment = c.reviewedCommand, c.to.Moment
+	return c.change.run(cmd, func(s subtree.Source) (*subtree.Plan, error) {
+		p, err := s.PlanUndo(cmd.Context(), c.options)
+		if err != nil {
+			return nil, c.explain(err, args)
+		}
+		// A typo in one argument must not look like a complete undo.
+		if len(p.Unmatched) > 0 {
+			return nil, fmt.Errorf("no key matches %s, now or at that moment%s",
+				terminal.Quote([]byte(p.Unmatched[0])), c.prefixHint(p.Unmatched[:1]))
+		}
+		return p, nil
 	})
-	if err != nil {
-		return c.explain(err, args)
-	}
-	defer p.kv.conn.Close()
-	stderr := cmd.ErrOrStderr()
-	if len(p.Changes)+len(p.Skipped)+p.Unchanged == 0 {
-		return fmt.Errorf("no key matches %s, now or at that moment%s",
-			terminal.Quote([]byte(p.Prefixes[0])), c.prefixHint(args))
-	}
-	if p.PastRevision != 0 {
-		fmt.Fprintf(stderr, "Returning from revision %d to %s.\n", p.Revision,
-			describeMoment(c.to.Moment, p.PastRevision))
-	}
-	if c.change.dryRun {
-		return c.printDryRun(cmd, p)
-	}
-	if err := c.confirm(cmd, p); err != nil {
-		return err
-	}
-	planned := len(p.Skipped)
-	err = c.change.apply(cmd, p, !c.change.atomic)
-	printSkipped(stderr, p.Skipped[planned:])
-	if err != nil {
-		return err
-	}
-	if err := c.change.print(cmd.OutOrStdout(), p, false); err != nil {
-		return err
-	}
-	changed := slices.DeleteFunc(slices.Clone(p.Skipped),
-		func(k subtree.Skipped) bool { return k.Reason != subtree.ChangedLater })
-	if len(changed) > 0 {
-		return fmt.Errorf("the undo is incomplete, because %s changed later: review with "+
-			"\"kvorum history KEY\", and overwrite with \"kvorum undo KEY --to MOMENT\"",
-			textutil.Pluralize(len(changed), "key"))
-	}
-	return nil
 }
 
 // explain adds the remedy to an error of the plan.
@@ -162,51 +142,8 @@ func (c *undoCommand) prefixHint(args []string) string {
 	return "; for the keys under a prefix, end it with its separator, or pass --prefix"
 }
 
-func (c *undoCommand) printDryRun(cmd *cobra.Command, p *preparedChange) error {
-	if err := c.change.print(cmd.OutOrStdout(), p, false); err != nil {
-		return err
-	}
-	printSkipped(cmd.ErrOrStderr(), p.Skipped)
-	if len(p.Changes) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "To apply exactly these changes, run:\n  %s\n",
-			c.reviewedCommand(p))
-	}
-	return nil
-}
-
-// confirm shows the difference, and prompts for it.
-func (c *undoCommand) confirm(cmd *cobra.Command, p *preparedChange) error {
-	out := cmd.OutOrStdout()
-	if c.change.output.JSON() {
-		out = cmd.ErrOrStderr()
-	}
-	if !c.change.output.JSON() || !c.change.yes {
-		if err := printSubtreeChanges(out, p.Changes); err != nil {
-			return err
-		}
-	}
-	printSkipped(cmd.ErrOrStderr(), p.Skipped)
-	isComplete := !slices.ContainsFunc(p.Skipped,
-		func(k subtree.Skipped) bool { return k.Reason == subtree.ChangedLater })
-	if c.change.atomic && !isComplete {
-		return errors.New("some keys changed later, so nothing was written; omit --atomic to " +
-			"restore the others")
-	}
-	if len(p.Changes) == 0 {
-		return nil
-	}
-	err := cmdutil.Confirm(cmd, c.change.yes, fmt.Sprintf("This creates %d, updates %d and "+
-		"deletes %d of the keys at %s.", p.Count(subtree.Create), p.Count(subtree.Update),
-		p.Count(subtree.Delete), strings.Join(c.change.connect.List(), ",")))
-	if usage.Is(err) { // there is no terminal
-		fmt.Fprintf(cmd.ErrOrStderr(), "To apply exactly these changes, run:\n  %s\n",
-			c.reviewedCommand(p))
-	}
-	return err
-}
-
 // reviewedCommand returns the command that applies a plan and nothing else, also later.
-func (c *undoCommand) reviewedCommand(p *preparedChange) string {
+func (c *undoCommand) reviewedCommand(p *subtree.Plan) string {
 	o := c.options
 	o.To, o.Seen = subtree.Moment{Revision: p.PastRevision}, p.Revision
 	return undoCommandLine(&c.change.connect, o)

@@ -16,8 +16,10 @@ import (
 
 // writes describes what a command has written.
 type writes struct {
-	prefixes  []string
-	revisions subtree.Revisions
+	prefixes []string
+	// selectsKeys is as in subtree.UndoOptions.
+	selectsKeys bool
+	revisions   subtree.Revisions
 	// before is a revision that precedes all of them.
 	before    int64
 	hasLeases bool
@@ -34,6 +36,9 @@ func printUndo(
 	}
 	ctx, out := cmd.Context(), cmd.ErrOrStderr()
 	o := subtree.UndoOptions{Revert: w.revisions, IncludeLeased: w.hasLeases}
+	// A key that printablePrefix has shortened is selected as a prefix.
+	o.SelectsKeys = w.selectsKeys &&
+		!slices.ContainsFunc(w.prefixes, func(p string) bool { return printablePrefix(p) != p })
 	for _, prefix := range w.prefixes {
 		o.Prefixes = append(o.Prefixes, printablePrefix(prefix))
 	}
@@ -50,6 +55,7 @@ func printUndo(
 	for _, prefix := range o.Prefixes {
 		fmt.Fprintf(out, "  %s\n", undoCommandLine(connect, subtree.UndoOptions{
 			Prefixes: []string{prefix}, To: subtree.Moment{Revision: w.before},
+			SelectsKeys: o.SelectsKeys,
 		}))
 	}
 	return nil

@@ -63,8 +63,15 @@ func (m *pastModel) at(prefix string, revision int64) map[string]string {
 
 func (m *pastModel) execute(ctx context.Context, txn *pb.TxnRequest) (*pb.TxnResponse, error) {
 	resp, err := m.member.Keys.Txn(ctx, txn)
-	if err != nil || !resp.Succeeded {
-		return resp, err
+	if err == nil {
+		m.record(txn, resp)
+	}
+	return resp, err
+}
+
+func (m *pastModel) record(txn *pb.TxnRequest, resp *pb.TxnResponse) {
+	if !resp.Succeeded {
+		return
 	}
 	written := map[string]string{}
 	for i, op := range txn.Success {
@@ -79,7 +86,6 @@ func (m *pastModel) execute(ctx context.Context, txn *pb.TxnRequest) (*pb.TxnRes
 	if len(written) > 0 {
 		m.writes[resp.Header.Revision] = written
 	}
-	return resp, nil
 }
 
 // write runs concurrent writers. One of them sometimes compacts.
@@ -221,12 +227,12 @@ func (m *pastModel) undo(o subtree.UndoOptions, concurrent bool) subtree.Revisio
 	if err != nil {
 		m.t.Fatalf("plan %+v: %v", o, err)
 	}
-	batches, err := m.source().Batches(ctx, plan)
+	schedule, err := m.source().Check(ctx, plan)
 	if concurrent {
 		m.write(1, false)
 	}
 	a := subtree.Applier{Source: m.source(), Execute: m.execute, SkipConflicts: true}
-	if err := errors.Join(err, a.Apply(ctx, batches)); err != nil {
+	if err := errors.Join(err, a.Apply(ctx, plan, schedule)); err != nil {
 		m.t.Fatalf("apply %+v: %v", o, err)
 	}
 	return a.Revisions

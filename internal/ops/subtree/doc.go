@@ -1,12 +1,18 @@
 // Package subtree exports, compares, imports, copies, renames and restores the keys under a prefix.
-// It works as a client, so the caller's permissions apply. Except for times, reverts and compacted
-// revisions, it uses only ranges and transactions, and so also works with etcd.
+// It works as a client, so the caller's permissions apply. Except for times, reverts, compacted
+// revisions and dry runs, it uses only ranges and transactions, and so also works with etcd.
 //
-// A change has two phases. Planning reads the keys at one revision and lists the differences, which
-// is also the dry run. Applying writes them in as few transactions as the limits allow. Each
-// transaction checks that its keys still have the planned revisions, so a concurrent write is never
-// overwritten. A plan is atomic only if it fits in one transaction. A larger plan is checked
-// against the quotas, the permissions and the request limits before its first write.
+// A change has four steps, and only the last one writes keys:
+//
+//  1. Planning reads the keys at one revision and lists the differences.
+//  2. Check has the member predict the outcome of each transaction. A dry run ends here.
+//  3. The plan is saved with its values. The history from which an undo has read them may be their
+//     only other copy, and even the undo's own writes can cause its compaction.
+//  4. Applying writes the changes in as few transactions as the limits allow. Each checks that its
+//     keys still have the planned revisions, so a concurrent write is never overwritten.
+//
+// A plan is atomic only if it fits in one transaction. After an interruption, SavedPlan.Remaining
+// yields the rest of it, and needs no history.
 //
 // DeleteRange has no plan. It removes the keys that a load test has written.
 package subtree

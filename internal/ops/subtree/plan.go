@@ -51,14 +51,20 @@ type Change struct {
 	From *mvccpb.KeyValue
 }
 
+// HasLease reports whether the key has a lease before or after the change.
+func (c Change) HasLease() bool { return c.Lease != 0 || c.Old.GetLease() != 0 }
+
 // Plan lists the changes that an import, copy, rename or undo requires.
 type Plan struct {
 	// Revision is the revision at which the keys were compared.
 	Revision int64
 	// PastRevision is the revision of the moment in a diff, or to which an undo returns.
 	PastRevision int64
-	// Prefixes covers the keys that change.
-	Prefixes []string
+	// Prefixes covers the keys that change. SelectsKeys is as in UndoOptions.
+	Prefixes    []string
+	SelectsKeys bool
+	// Unmatched lists the Prefixes of an undo that select no key, now or at its moment.
+	Unmatched []string
 	// Changes is sorted by key.
 	Changes []Change
 	// Unchanged is the number of keys that already have the required value.

@@ -12,6 +12,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/client/keyspb"
@@ -23,7 +25,8 @@ type fakeKV struct {
 	revisions  []map[string]*mvccpb.KeyValue
 	afterRange func()
 	// denied is a key that may not be written.
-	denied string
+	denied    string
+	clusterID uint64
 }
 
 func newFakeKV(prefix string, n int) *fakeKV {
@@ -49,6 +52,7 @@ func (f *fakeKV) remove(key string) {
 
 func (f *fakeKV) Range(_ context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	resp := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: int64(len(f.revisions))}}
+	resp.Header.ClusterId = f.clusterID
 	keys := f.now()
 	if r.Revision > 0 {
 		keys = f.revisions[r.Revision-1]
@@ -97,13 +101,13 @@ func (f *fakeKV) Txn(_ context.Context, r *pb.TxnRequest) (*pb.TxnResponse, erro
 			f.remove(string(op.GetRequestDeleteRange().Key))
 		}
 	}
-	return &pb.TxnResponse{Succeeded: true}, nil
+	header := &pb.ResponseHeader{Revision: int64(len(f.revisions))}
+	return &pb.TxnResponse{Header: header, Succeeded: true}, nil
 }
 
-func (f *fakeKV) QuotaList(
-	context.Context, *keyspb.QuotaListRequest,
-) (*keyspb.QuotaListResponse, error) {
-	return &keyspb.QuotaListResponse{}, nil
+// DryRun fails as on etcd.
+func (f *fakeKV) DryRun(context.Context, *keyspb.DryRunRequest) (*keyspb.DryRunResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "unknown service")
 }
 
 func (f *fakeKV) source() subtree.Source {
@@ -114,12 +118,12 @@ func (f *fakeKV) source() subtree.Source {
 }
 
 func (f *fakeKV) apply(t *testing.T, p *subtree.Plan) (int, error) {
-	batches, err := f.source().Batches(t.Context(), p)
+	schedule, err := f.source().Check(t.Context(), p)
 	if err != nil {
 		return 0, err
 	}
-	a := subtree.Applier{Execute: f.Txn}
-	err = a.Apply(t.Context(), batches)
+	a := subtree.Applier{Source: f.source(), Execute: f.Txn}
+	err = a.Apply(t.Context(), p, schedule)
 	return a.Applied, err
 }
 
@@ -197,16 +201,17 @@ func TestBatchesRespectLimitsAndDeleteLast(t *testing.T) {
 	var order string
 	s := f.source()
 	s.Limits = subtree.Limits{TxnOps: 8, RequestBytes: 5000}
-	batches, _ := s.Batches(t.Context(), p)
-	for _, b := range batches {
-		if len(b.Txn.Success) > 8 || len(b.Txn.Compare) > 8 || proto.Size(b.Txn) > 5000 {
-			t.Errorf("%d operations in %d bytes", len(b.Txn.Success), proto.Size(b.Txn))
+	err = s.EachBatch(t.Context(), p, subtree.Schedule{}, func(b subtree.Batch) error {
+		txn := b.Txn()
+		if len(txn.Success) > 8 || len(txn.Compare) > 8 || proto.Size(txn) > 5000 {
+			t.Errorf("%d operations in %d bytes", len(txn.Success), proto.Size(txn))
 		}
-		for _, op := range b.Txn.Success {
+		for _, op := range txn.Success {
 			order += map[bool]string{true: "p", false: "d"}[op.GetRequestPut() != nil]
 		}
-	}
-	if order != strings.Repeat("p", 30)+strings.Repeat("d", 30) {
+		return nil
+	})
+	if err != nil || order != strings.Repeat("p", 30)+strings.Repeat("d", 30) {
 		t.Errorf("order of puts and deletions: %s", order)
 	}
 }
@@ -215,17 +220,19 @@ func TestOnlyTheLargestTrialHasValues(t *testing.T) {
 	f := newFakeKV("/a/", 70)
 	f.put("/a/045", strings.Repeat("x", 1000), 0)
 	p, _ := f.source().PlanCopy(t.Context(), subtree.CopyOptions{From: "/a/", To: "/b/"})
-	batches, _ := f.source().Batches(t.Context(), p)
+	schedule, _ := f.source().Check(t.Context(), p)
 	var hasValues []bool
 	a := subtree.Applier{
+		Source: f.source(),
 		Execute: func(ctx context.Context, txn *pb.TxnRequest) (*pb.TxnResponse, error) {
 			hasValues = append(hasValues, len(txn.Success[0].GetRequestPut().Value) > 0)
 			return f.Txn(ctx, txn)
 		},
 	}
-	err := a.Apply(t.Context(), batches)
-	if got := fmt.Sprint(hasValues); err != nil || got != "[false true false true true true true]" {
-		t.Errorf("three trials and four transactions: %s, %v", got, err)
+	err := a.Apply(t.Context(), p, schedule)
+	if got := fmt.Sprint(hasValues); err != nil ||
+		got != "[false false false false true true true true true]" {
+		t.Errorf("four trials, the largest again, and four transactions: %s, %v", got, err)
 	}
 }
 
@@ -241,15 +248,16 @@ func TestDeniedKeyStopsCopyBeforeFirstWrite(t *testing.T) {
 func TestInterruptedTrialIsNoUnknownOutcome(t *testing.T) {
 	f := newFakeKV("/a/", 50)
 	p, _ := f.source().PlanCopy(t.Context(), subtree.CopyOptions{From: "/a/", To: "/b/"})
-	batches, _ := f.source().Batches(t.Context(), p)
+	schedule, _ := f.source().Check(t.Context(), p)
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	unknown := errors.New("the write may or may not have been applied")
-	a := subtree.Applier{Execute: func(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error) {
+	a := subtree.Applier{Source: f.source()}
+	a.Execute = func(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error) {
 		interrupt()
 		return nil, unknown
-	}}
-	if err := a.Apply(ctx, batches); !errors.Is(err, context.Canceled) || errors.Is(err, unknown) {
+	}
+	if err := a.Apply(ctx, p, schedule); !errors.Is(err, context.Canceled) || errors.Is(err, unknown) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -258,10 +266,11 @@ func TestInterruptedTrialIsNoUnknownOutcome(t *testing.T) {
 func TestInterruptionWaitsForTheTransactionInFlight(t *testing.T) {
 	f := newFakeKV("/a/", 50)
 	p, _ := f.source().PlanCopy(t.Context(), subtree.CopyOptions{From: "/a/", To: "/b/"})
-	batches, _ := f.source().Batches(t.Context(), p)
+	schedule, _ := f.source().Check(t.Context(), p)
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	a := subtree.Applier{
+		Source: f.source(),
 		Execute: func(ctx context.Context, txn *pb.TxnRequest) (*pb.TxnResponse, error) {
 			resp, _ := f.Txn(ctx, txn)
 			if resp.Succeeded {
@@ -270,7 +279,7 @@ func TestInterruptionWaitsForTheTransactionInFlight(t *testing.T) {
 			return resp, ctx.Err()
 		},
 	}
-	err := a.Apply(ctx, batches)
+	err := a.Apply(ctx, p, schedule)
 	if !errors.Is(err, context.Canceled) || a.Applied != len(f.now())-50 || a.Applied == 50 {
 		t.Errorf("%d changes are counted, and %d applied: %v", a.Applied, len(f.now())-50, err)
 	}

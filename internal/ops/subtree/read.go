@@ -32,7 +32,7 @@ type KV interface {
 	Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
 	// Txn is called only with ranges.
 	Txn(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error)
-	QuotaList(context.Context, *keyspb.QuotaListRequest) (*keyspb.QuotaListResponse, error)
+	DryRun(context.Context, *keyspb.DryRunRequest) (*keyspb.DryRunResponse, error)
 }
 
 // Source reads the subtrees of a cluster.
@@ -44,13 +44,14 @@ type Source struct {
 	// and if it is true, they require Accounts.
 	AuthEnabled func() bool
 	Accounts    Accounts
-	// Past is required for a Moment other than the present, and Leases for an undo.
+	// Past is required for a Moment other than the present, and Leases for an undo or a saved plan.
 	Past   Past
 	Leases Leases
 	Limits Limits
 	// MaxBytes limits the size of a subtree that is held in memory.
 	MaxBytes int64
 	// Progress, if set, is called after each page with the number of keys read and their total.
+	// Check calls it with the number of keys checked, and no total.
 	Progress func(done, total int64)
 	// ArchiveProgress, if set, is called while the member reads its archive.
 	ArchiveProgress func(doneBytes, totalBytes int64)

@@ -13,7 +13,10 @@ import (
 type Revisions []RevisionRange
 
 // RevisionRange includes both of its ends.
-type RevisionRange struct{ First, Last int64 }
+type RevisionRange struct {
+	First int64 `json:"first"`
+	Last  int64 `json:"last"`
+}
 
 // Add adds a range.
 func (r *Revisions) Add(first, last int64) {

@@ -22,6 +22,9 @@ const tempSuffix = ".import"
 // ignores it in a data directory.
 const SharesFile = ".kubernetes-shares"
 
+// PlansDir holds the console's unfinished undos. It starts with a dot, like SharesFile.
+const PlansDir = ".undo-plans"
+
 // Declined wraps an error with which the fill function of Make reports that no data is expected
 // after all. Make then leaves no marker, unless an earlier call did.
 type Declined struct{ Err error }

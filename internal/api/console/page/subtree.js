@@ -26,7 +26,7 @@ import { failure } from './parts.js';
  * @property {number} unchanged
  * @property {number} [omitted_leased]
  * @property {Change[]} changes the first changes
- * @property {{changes: number, request: {compare: object[]}}[]} transactions
+ * @property {{changes: number, request: object}[]} transactions
  */
 
 /** The largest file that a member accepts. */
@@ -288,13 +288,6 @@ function renderChange(change) {
 async function apply(plan, progress, signal) {
   let applied = 0;
   try {
-    // A precondition that never holds makes the member check only the permissions and the size.
-    for (const { request } of plan.transactions.slice(1)) {
-      signal.throwIfAborted();
-      const [first, ...rest] = request.compare;
-      const compare = [{ ...first, modRevision: '-1' }, ...rest];
-      await connection.write('/v3/kv/txn', { ...request, compare });
-    }
     for (const { changes, request } of plan.transactions) {
       signal.throwIfAborted();
       const { succeeded } = await connection.write('/v3/kv/txn', request);

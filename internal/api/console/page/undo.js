@@ -6,7 +6,7 @@ import { actionButton } from './action.js';
 import { counted } from './admin.js';
 import { withArguments } from './commands.js';
 import { UnknownOutcome, connection, sentence } from './connection.js';
-import { checkbox, confirmAction, field } from './dialog.js';
+import { checkbox, confirmAction, consequence, field } from './dialog.js';
 import { h } from './element.js';
 import { printable, show } from './keytext.js';
 import { parsePast, shown } from './moments.js';
@@ -15,6 +15,7 @@ import { renderChanges, renderCounts } from './subtree.js';
 
 /** @typedef {import('./dialog.js').Values} Values */
 /** @typedef {{revert?: string, revision?: number, time?: Date}} Target */
+/** @typedef {{id: string, prefix: string, began: string}} Unfinished */
 /**
  * @typedef {object} Result see ../README.md
  * @property {number} revision
@@ -24,10 +25,12 @@ import { renderChanges, renderCounts } from './subtree.js';
  * @property {Record<string, string[]>} skipped_keys the first for each reason, in base64
  * @property {number} transactions
  * @property {import('./subtree.js').Change[]} changes
+ * @property {boolean} [compacts]
  * @property {number} applied
  * @property {string} [revert]
  * @property {string} [error]
  * @property {boolean} [unknown]
+ * @property {string} [resume]
  */
 
 const path = '/console/v1/undo';
@@ -66,8 +69,8 @@ class Preview {
   aborter = new AbortController();
 
   /** @param {Values} values */
-  constructor({ to, leased }) {
-    this.inputs = { to, leased };
+  constructor({ to, leased, resume }) {
+    this.inputs = { to, leased, resume };
   }
 
   /** @param {Values} values */
@@ -86,8 +89,9 @@ class Preview {
       update();
     };
     try {
-      const fields = { prefix: btoa(prefix), include_leased: this.inputs.leased };
-      const selected = target(this.inputs);
+      const { leased, resume } = this.inputs;
+      const fields = resume ? { resume } : { prefix: btoa(prefix), include_leased: leased };
+      const selected = resume ? {} : target(this.inputs);
       const body = { ...fields, ...selected };
       /** @type {Result} */
       const result = await connection.read(path, { body, onProgress, signal: this.aborter.signal });
@@ -113,9 +117,78 @@ class Preview {
     return [
       this.time && h('p', null, `As of ${shown(this.time)}, revision ${result.past_revision}:`),
       total > 0 && renderCounts({ created: create, updated: update, deleted }, result.transactions),
+      result.compacts && consequence('The cluster will compact its history to make room.'),
       renderSkipped(result),
       total > 0 && renderChanges(result.changes, total),
     ];
+  }
+}
+
+/** The undos that were interrupted on this member, and whose keys overlap a prefix. */
+class UnfinishedUndos {
+  /** @type {Unfinished[]} */ plans = [];
+  /** @type {any} */ error = null;
+  isStale = true;
+
+  /** @param {string} prefix */
+  constructor(prefix) {
+    this.prefix = prefix;
+  }
+
+  async #load() {
+    this.isStale = false;
+    try {
+      /** @type {{plans: Unfinished[]}} */
+      const { plans } = await connection.read(`${path}-plans`);
+      const overlaps = (/** @type {string} */ other) =>
+        other.startsWith(this.prefix) || this.prefix.startsWith(other);
+      this.plans = plans.filter((plan) => overlaps(atob(plan.prefix)));
+      this.error = null;
+    } catch (error) {
+      this.error = error;
+    }
+  }
+
+  /** @param {Unfinished} plan */
+  async #discard({ id, prefix }) {
+    await confirmAction({
+      title: `Discard the undo of ${show(atob(prefix))}`,
+      action: 'Discard undo',
+      danger: true,
+      body: () => consequence('After a compaction, its plan may be the only copy of the values.'),
+      run: () => connection.write(path, { resume: id, discard: true }, { onProgress() {} }),
+    });
+    await this.#load();
+  }
+
+  /**
+   * @param {() => void} update
+   * @param {(id: string) => void} select previews the rest of an undo
+   */
+  render(update, select) {
+    if (this.isStale) void this.#load().then(update);
+    const blocker = connection.writeBlocker;
+    const renderPlan = (/** @type {Unfinished} */ plan) => [
+      consequence(
+        `The undo of ${show(atob(plan.prefix))} that began at ${shown(new Date(plan.began))} ` +
+          'is unfinished.',
+      ),
+      h(
+        'div',
+        { class: 'bar' },
+        actionButton('Preview the rest', { onclick: () => select(plan.id), blocker }),
+        actionButton('Discard…', { onclick: () => void this.#discard(plan).then(update), blocker }),
+      ),
+    ];
+    return (
+      (this.error || this.plans.length > 0) &&
+      h(
+        'div',
+        { key: 'unfinished', class: 'stack' },
+        failure(this.error),
+        this.plans.map(renderPlan),
+      )
+    );
   }
 }
 
@@ -136,17 +209,24 @@ async function undo(prefix, { title, action, to, target }) {
     void preview.load(prefix, target, update);
     update();
   };
+  const unfinished = new UnfinishedUndos(prefix);
   let startsAtOnce = to !== '';
   await confirmAction({
     title,
     action,
     danger: true,
     cancelable: true,
-    values: { to, leased: false },
+    values: { to, leased: false, resume: '' },
     body(values, update, clearOutcome) {
       if (startsAtOnce) load(values, update);
       startsAtOnce = false;
+      const select = (/** @type {string} */ resume) => {
+        values.resume = resume;
+        clearOutcome();
+        load(values, update);
+      };
       return [
+        unfinished.render(update, select),
         to !== undefined &&
           field(values, 'to', 'Revision or time', { placeholder: '14:03, or 2026-12-20 14:03' }),
         checkbox(values, 'leased', 'Include keys with a lease, such as locks'),
@@ -154,10 +234,7 @@ async function undo(prefix, { title, action, to, target }) {
           'div',
           { key: 'load', class: 'bar' },
           actionButton('Preview changes', {
-            onclick: () => {
-              clearOutcome();
-              load(values, update);
-            },
+            onclick: () => select(''),
             blocker: connection.writeBlocker,
           }),
         ),
@@ -169,9 +246,9 @@ async function undo(prefix, { title, action, to, target }) {
       ];
     },
     command(values) {
-      const { revert, revision, seen } = current(values)?.request ?? {};
+      const { revert, revision, seen, resume } = current(values)?.request ?? {};
       const flags = `${revert ? `--revert ${revert}` : `--to ${revision}`} --seen ${seen}`;
-      return seen ? undoCommand(prefix, flags, values.leased) : '';
+      return seen && !resume ? undoCommand(prefix, flags, values.leased) : '';
     },
     confirmation(values) {
       const total = current(values)?.total ?? 0;
@@ -179,12 +256,15 @@ async function undo(prefix, { title, action, to, target }) {
     },
     blocker(values) {
       if (!current(values)?.result) return 'Preview the changes first.';
-      return current(values)?.total === 0 && 'There is nothing to change.';
+      // Applying an empty rest removes its plan.
+      return current(values)?.total === 0 && !values.resume && 'There is nothing to change.';
     },
     run(values, onProgress, signal) {
       const { request, total } = /** @type {Preview} */ (current(values));
-      // After a failure, the remaining changes need a new preview.
-      return apply(request, total, { onProgress, signal }).finally(() => (preview = null));
+      return apply(request, total, { onProgress, signal }).finally(() => {
+        preview = null;
+        unfinished.isStale = true; // a failure leaves a plan
+      });
     },
     result: (/** @type {Result} */ result, { leased }) => [
       h('p', null, `Changed ${counted(result.applied, 'key')}.`),
@@ -219,13 +299,14 @@ async function apply(request, total, { onProgress, signal }) {
       const cause = signal.aborted ? 'The dialog was closed' : 'The connection was lost';
       throw new UnknownOutcome(
         `${cause}, so the undo may have stopped half way${progress && ` (${progress})`}. ` +
-          'Preview it again to apply the rest.',
+          'The member that ran it has saved the rest, and offers it in this dialog.',
       );
     });
   if (!result.error) return result;
   const text =
     `Stopped after ${result.unknown ? 'at least ' : ''}${result.applied} of ` +
-    `${counted(total, 'key')}: ${sentence(result.error)} Preview again to apply the rest.`;
+    `${counted(total, 'key')}: ${sentence(result.error)}` +
+    (result.resume ? ' The member has saved the rest.' : '');
   throw result.unknown ? new UnknownOutcome(text) : new Error(text);
 }
 
