@@ -43,7 +43,7 @@ func MemberOf(s *member.Server) *Member {
 	return &Member{
 		Local: s.Local, Auth: s.Auth, Accounts: s.Accounts, Keys: s.Keys, Watches: s.Watches,
 		Leases: s.Leases, Cluster: s.Cluster, Maintenance: s.Maintenance, Snapshots: s.Snapshots,
-		Monitor: s.Monitor, Reports: s.Reports, Plans: PlanDir{fs, plans, s.Disk.Predict},
+		Monitor: s.Monitor, Reports: s.Reports, Plans: PlanDir{fs, plans},
 	}
 }
 

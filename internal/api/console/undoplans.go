@@ -39,8 +39,6 @@ var errNoPlan = &rejection{http.StatusNotFound, "not_found", "this member has no
 type PlanDir struct {
 	FS   vfs.FS
 	Path string
-	// CheckDisk returns an error if the disk cannot take sizeBytes without rejecting writes.
-	CheckDisk func(sizeBytes int64) error
 }
 
 // planFile is the file of a subtree.SavedPlan.
@@ -61,12 +59,11 @@ func (d PlanDir) createDraft() (*planFile, error) {
 	}
 	file, err := d.FS.Create(d.pathOf(draftName), vfs.WriteCategoryUnspecified)
 	job := &disk.Job{Check: func(moreBytes, writtenBytes int64) error {
-		if sizeBytes := writtenBytes + moreBytes; sizeBytes > smallPlanBytes {
-			if err := d.CheckDisk(sizeBytes); err != nil {
-				return fmt.Errorf("%w: %w", disk.ErrInsufficient, err)
-			}
+		fs := d.FS
+		if writtenBytes+moreBytes > smallPlanBytes {
+			fs = disk.BesideWrites(fs, func() int64 { return disk.Unlimited })
 		}
-		return disk.CheckSpace(d.FS, d.Path, moreBytes, writtenBytes)
+		return disk.CheckSpace(fs, d.Path, moreBytes, writtenBytes)
 	}}
 	return &planFile{file, d, draftName, job}, err
 }
