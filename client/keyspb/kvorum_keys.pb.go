@@ -78,7 +78,8 @@ func (SizeRow_Kind) EnumDescriptor() ([]byte, []int) {
 // Attribution describes the request that made a change.
 type Attribution struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// When a member received the request, by that member's clock: RFC 3339 in UTC, with milliseconds.
+	// When a member received the request, by the median of the members' clocks: RFC 3339 in UTC, with
+	// milliseconds.
 	Time string `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
 	// The authenticated user. Empty if authentication was disabled.
 	User string `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
@@ -424,8 +425,11 @@ func (x *Change) GetPrevious() *mvccpb.KeyValue {
 type Moment struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Ignored if unix_millis is set.
-	Revision      int64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	UnixMillis    int64 `protobuf:"varint,2,opt,name=unix_millis,json=unixMillis,proto3" json:"unix_millis,omitempty"`
+	Revision   int64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	UnixMillis int64 `protobuf:"varint,2,opt,name=unix_millis,json=unixMillis,proto3" json:"unix_millis,omitempty"`
+	// Set in a request if unix_millis was computed as this long before now. The member then corrects
+	// unix_millis if the client's clock is wrong. Releases before 0.9.0 ignore it.
+	AgeMillis     int64 `protobuf:"varint,3,opt,name=age_millis,json=ageMillis,proto3" json:"age_millis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -470,6 +474,13 @@ func (x *Moment) GetRevision() int64 {
 func (x *Moment) GetUnixMillis() int64 {
 	if x != nil {
 		return x.UnixMillis
+	}
+	return 0
+}
+
+func (x *Moment) GetAgeMillis() int64 {
+	if x != nil {
+		return x.AgeMillis
 	}
 	return 0
 }
@@ -2072,11 +2083,13 @@ const file_kvorum_keys_proto_rawDesc = "" +
 	"valueBytes\x128\n" +
 	"\vattribution\x18\a \x01(\v2\x16.kvorum.v1.AttributionR\vattribution\x12\x10\n" +
 	"\x03key\x18\b \x01(\fR\x03key\x12,\n" +
-	"\bprevious\x18\t \x01(\v2\x10.mvccpb.KeyValueR\bprevious\"E\n" +
+	"\bprevious\x18\t \x01(\v2\x10.mvccpb.KeyValueR\bprevious\"d\n" +
 	"\x06Moment\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x1f\n" +
 	"\vunix_millis\x18\x02 \x01(\x03R\n" +
-	"unixMillis\"Q\n" +
+	"unixMillis\x12\x1d\n" +
+	"\n" +
+	"age_millis\x18\x03 \x01(\x03R\tageMillis\"Q\n" +
 	"\x0fArchiveProgress\x12\x1d\n" +
 	"\n" +
 	"done_bytes\x18\x01 \x01(\x03R\tdoneBytes\x12\x1f\n" +

@@ -49,6 +49,7 @@ func MemberOf(s *member.Server) *Member {
 
 // Local is implemented by local.Member.
 type Local interface {
+	Now() (_ time.Time, isChecked bool)
 	Revision() int64
 	ID() group.MemberID
 	Members() []store.Member

@@ -14,6 +14,8 @@ const (
 type moments struct {
 	// Moments has the requested mappings that are known.
 	Moments []moment `json:"moments"`
+	// Now is the cluster's time, from which a browser with a wrong clock computes a moment.
+	Now time.Time `json:"now"`
 }
 
 type moment struct {
@@ -23,7 +25,8 @@ type moment struct {
 
 // moments returns the revision that was current at a given time, or the times of given revisions.
 func (h *handler) moments(q *query) (any, error) {
-	out := moments{Moments: []moment{}}
+	now, _ := h.member.Local.Now()
+	out := moments{Moments: []moment{}, Now: now.UTC()}
 	revisions, at := q.numbers("rev", maxMoments), time.Time{}
 	if len(revisions) == 0 && q.err == nil {
 		at = q.time("time")
@@ -33,10 +36,10 @@ func (h *handler) moments(q *query) (any, error) {
 	}
 	if len(revisions) == 0 {
 		revision, err := h.member.Keys.RevisionAt(q.r.Context(), at)
-		if err == nil && revision == 0 {
-			return out, nil
+		if revision != 0 {
+			out.Moments = append(out.Moments, moment{revision, at.UTC()})
 		}
-		return moments{[]moment{{revision, at.UTC()}}}, err
+		return out, err
 	}
 	times, err := h.member.Keys.TimesOf(q.r.Context(), revisions)
 	for _, revision := range revisions {

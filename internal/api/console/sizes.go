@@ -40,10 +40,11 @@ type sizeRow struct {
 // sizes returns the size of a prefix, and of the largest rows of the next level.
 func (h *handler) sizes(q *query) (any, error) {
 	span := time.Duration(q.number("seconds", defaultGrowthSeconds, maxGrowthSeconds)) * time.Second
+	now, _ := h.member.Local.Now()
 	req := &keyspb.SizesRequest{
 		Prefix: []byte(q.text("prefix")), Separator: []byte(q.text("delimiter")), Depth: 1,
 		Limit:    uint32(q.limit(defaultSizeRows, keyspb.MaxSizeRows)),
-		Since:    &keyspb.Moment{UnixMillis: time.Now().Add(-span).UnixMilli()},
+		Since:    &keyspb.Moment{UnixMillis: now.Add(-span).UnixMilli()},
 		ByGrowth: isOn(q.text("by_growth")), Serializable: q.stale(),
 	}
 	if q.err != nil {

@@ -34,12 +34,12 @@ func TestMoments(t *testing.T) {
 	const found = `200 application/json {"moments":[`
 	for _, c := range []struct{ target, want string }{
 		{"moments?time=2999-01-01T01:00:00%2b01:00", found + `{"revision":5,"time":"2999-01-01T00`},
-		{"moments?time=1999-12-20T13:59:59Z", found + "]}"},
+		{"moments?time=1999-12-20T13:59:59Z", found + `],"now":"2`},
 		{"moments?rev=9,4", found + `{"revision":4,"time":"2`},
 		{"moments?time=noon", `400 application/json {"error":"bad_request","message":"time=noon:`},
 		{"moments", "400 "},
 		{"moments?rev=1,", "400 "},
-		{"moments?rev=1" + strings.Repeat(",1", maxMoments-1), found + "]}"},
+		{"moments?rev=1" + strings.Repeat(",1", maxMoments-1), found + `],"now":"2`},
 		{"moments?rev=1" + strings.Repeat(",1", maxMoments), "400 "},
 	} {
 		if got := do(h, "GET", "/console/v1/"+c.target); !strings.HasPrefix(got, c.want) {

@@ -50,7 +50,7 @@ func parseMoment(text string, now time.Time) (subtree.Moment, error) {
 		return subtree.Moment{Revision: revision}, nil
 	}
 	if age := parseAge(text); age > 0 || text == "now" {
-		return subtree.Moment{Time: now.Add(-age)}, nil
+		return subtree.Moment{Time: now.Add(-age), IsRelative: true}, nil
 	}
 	at, err := cmdutil.ParseTimestamp(text, now)
 	switch {
@@ -60,7 +60,8 @@ func parseMoment(text string, now time.Time) (subtree.Moment, error) {
 	case err != nil:
 		return subtree.Moment{}, err
 	case at.Sub(now) > maxClockSkew:
-		return subtree.Moment{}, errors.New("the time is in the future: check its time zone")
+		return subtree.Moment{}, errors.New("the time is in the future: check its time zone, " +
+			"and this machine's clock")
 	case isClockTime(text) && at.Day() != now.In(at.Location()).Day() && now.Sub(at) > maxOvernight:
 		return subtree.Moment{}, fmt.Errorf("the time is later than now, %s: check its time zone, "+
 			"or add yesterday's date", now.Format("15:04:05 MST"))

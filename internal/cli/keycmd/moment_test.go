@@ -2,6 +2,7 @@ package keycmd
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -21,6 +22,10 @@ func TestParseMoment(t *testing.T) {
 			m.Time.In(now.Location()).Format("02 15:04"), err)
 		if !strings.Contains(got, want) {
 			t.Errorf("%q: got %s, want %s", text, got, want)
+		}
+		isDuration := slices.Contains([]string{"90m", "-90m", "2d ago", "now"}, text)
+		if m.IsRelative != isDuration {
+			t.Errorf("%q: IsRelative is %t", text, m.IsRelative)
 		}
 	}
 }

@@ -88,7 +88,7 @@ func TestPastWithWrongTimes(t *testing.T) {
 				time.Sleep(10 * time.Second)
 				return time.Now().Add(-time.Second)
 			}
-			start := time.Now()
+			start := subtree.Moment{Time: time.Now()}
 			put("other", "", skew)
 			// A compaction at a time that is too early would remove the times that refute it.
 			compactions := []int64{0, 11}
@@ -110,7 +110,8 @@ func TestPastWithWrongTimes(t *testing.T) {
 				if got, err := valueAt(t, m.member.Keys, late); got != "a" || err != nil {
 					t.Errorf("%s: read %q, %v", when, got, err)
 				}
-				if got, err := listBetween(t, m.member.Keys, start, late); got != "2346789a" {
+				got, err := listBetween(t, m.member.Keys, start, subtree.Moment{Time: late})
+				if got != "2346789a" {
 					t.Errorf("%s: listed %q, %v", when, got, err)
 				}
 				for _, at := range []time.Time{early, doubtful} {
@@ -125,6 +126,32 @@ func TestPastWithWrongTimes(t *testing.T) {
 	}
 }
 
+// TestDurationIsMeasuredByTheCluster has a client whose clock differs from the member's.
+func TestDurationIsMeasuredByTheCluster(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m, _ := openPast(t, vfs.NewMem(), nil)
+		m.member.Local.Clock.SetSkew(time.Hour)
+		for _, value := range []string{"5", "6", "7"} {
+			m.member.MustPut(t, "k", value)
+			time.Sleep(10 * time.Second)
+		}
+		at := subtree.Moment{Time: time.Now().Add(-15 * time.Second), IsRelative: true}
+		revision, err := subtree.Source{Past: m.member.Keys}.RangeAt(t.Context(),
+			&pb.RangeRequest{Key: []byte("k")}, at, func(*pb.RangeResponse) error { return nil })
+		if revision != 6 || err != nil {
+			t.Errorf("read revision %d, %v", revision, err)
+		}
+		if got, err := listBetween(t, m.member.Keys, at, subtree.Moment{}); got != "7" {
+			t.Errorf("listed %q, %v", got, err)
+		}
+		sizes, err := m.member.Keys.Sizes(t.Context(), &keyspb.SizesRequest{Since: at.Message()})
+		if sizes.GetSince().GetRevision() != 6 {
+			t.Errorf("measured the growth since %v, %v", sizes.GetSince(), err)
+		}
+	})
+}
+
 func valueAt(t *testing.T, s *keys.Service, at time.Time) (value string, err error) {
 	_, err = subtree.Source{Past: s}.RangeAt(t.Context(), &pb.RangeRequest{Key: []byte("k")},
 		subtree.Moment{Time: at}, func(resp *pb.RangeResponse) error {
@@ -137,10 +164,10 @@ func valueAt(t *testing.T, s *keys.Service, at time.Time) (value string, err err
 }
 
 // listBetween returns the values of the key k, and any gaps.
-func listBetween(t *testing.T, s *keys.Service, since, until time.Time) (got string, err error) {
-	err = s.Changes(t.Context(), &keyspb.ChangesRequest{
-		Key: []byte("k"), MaxValueBytes: 1,
-		Since: subtree.Moment{Time: since}.Message(), Until: subtree.Moment{Time: until}.Message(),
+func listBetween(t *testing.T, s *keys.Service, since, until subtree.Moment) (string, error) {
+	got := ""
+	err := s.Changes(t.Context(), &keyspb.ChangesRequest{
+		Key: []byte("k"), MaxValueBytes: 1, Since: since.Message(), Until: until.Message(),
 	}, func(resp *keyspb.ChangesResponse) error {
 		for _, c := range resp.Changes {
 			got += string(c.Value)

@@ -36,6 +36,7 @@ func (s *Service) Changes(
 	if err := command.Check(read); err != nil {
 		return err
 	}
+	s.correctClientClock(req.Since, req.Until)
 	l := &changeLister{req: req, keys: selectionOf(read)}
 	caller, err := s.beginPast(ctx, read, func() error { return l.locate(ctx, s.Store) })
 	if err != nil {

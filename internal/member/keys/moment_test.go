@@ -199,8 +199,8 @@ func TestRevisionAtWithWrongClocks(t *testing.T) {
 				continue
 			}
 			if err != nil || differs != 0 || h.reads > maxSamples+10 {
-				t.Errorf("%s, seed %d, skew %d min: got %v, %v after %d reads, want %d", c.name, seed,
-					skew/minute, found, err, h.reads, want)
+				t.Errorf("%s, seed %d, skew %d min: got %v, %v after %d reads, want %d", c.name,
+					seed, skew/minute, found, err, h.reads, want)
 			}
 		}
 	}

@@ -43,6 +43,7 @@ func (s *Service) PastRange(
 	if err := command.Check(read); err != nil {
 		return err
 	}
+	s.correctClientClock(req.At)
 	millis := req.At.GetUnixMillis()
 	caller, err := s.beginPast(ctx, read, func() (err error) {
 		if millis != 0 {

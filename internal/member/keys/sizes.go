@@ -21,6 +21,7 @@ const defaultSizeDepth, defaultSizeRows = 1, 20
 func (s *Service) Sizes(
 	ctx context.Context, req *keyspb.SizesRequest,
 ) (resp *keyspb.SizesResponse, err error) {
+	s.correctClientClock(req.Since)
 	access, err := s.browse(ctx, string(req.Prefix), true, req.Serializable, 0)
 	if err != nil {
 		return nil, err

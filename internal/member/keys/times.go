@@ -10,6 +10,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // RevisionAt returns the revision that was current at a time. Any user may call it. It does not
@@ -18,7 +19,8 @@ func (s *Service) RevisionAt(ctx context.Context, at time.Time) (int64, error) {
 	if err := s.Auth.RequireUser(ctx); err != nil {
 		return 0, err
 	}
-	revision, err := revisionAt(ctx, s.Store, mvcc.Selection{Key: "\x00", End: "\x00"}, at.UnixMilli(), 0)
+	all := mvcc.Selection{Key: "\x00", End: "\x00"}
+	revision, err := revisionAt(ctx, s.Store, all, at.UnixMilli(), 0)
 	if errors.As(err, new(tooEarlyError)) {
 		return 0, nil
 	}
@@ -42,6 +44,21 @@ func (s *Service) TimesOf(ctx context.Context, revisions []int64) (map[int64]tim
 		}
 	}
 	return times, nil
+}
+
+// correctClientClock replaces each time that the client has computed from a wrong clock. Any other
+// stays, so that the delay of a request does not move it.
+func (s *Service) correctClientClock(moments ...*keyspb.Moment) {
+	for _, m := range moments {
+		if m.GetAgeMillis() <= 0 {
+			continue
+		}
+		now, _ := s.Local.Now()
+		millis := max(now.UnixMilli()-m.AgeMillis, 1) // 0 would mean no time
+		if time.UnixMilli(millis).Sub(time.UnixMilli(m.UnixMillis)).Abs() > netutil.MaxClockSkew {
+			m.UnixMillis = millis
+		}
+	}
 }
 
 // locateInStep returns the revision of a moment, or 0 if the walk has not reached it. It returns

@@ -229,7 +229,8 @@ func (s *timeSearch) result(o order) candidates {
 	}
 	for _, clock := range s.secondClocks(o) {
 		byTime := func(a, b sample) int { return cmp.Compare(a.millis, b.millis) }
-		if slices.MaxFunc(clock, byTime).millis < from || slices.MinFunc(clock, byTime).millis > to {
+		earliest, latest := slices.MinFunc(clock, byTime), slices.MaxFunc(clock, byTime)
+		if latest.millis < from || earliest.millis > to {
 			continue
 		}
 		late := slices.IndexFunc(clock, func(a sample) bool { return a.millis > s.millis })

@@ -32,6 +32,9 @@ type Past interface {
 type Moment struct {
 	Revision int64
 	Time     time.Time
+	// IsRelative is set if Time was computed from the local clock, which may be wrong. Only its
+	// distance from now counts.
+	IsRelative bool
 }
 
 // IsZero reports whether m is the present.
@@ -53,7 +56,11 @@ func (m Moment) Message() *keyspb.Moment {
 	case m.Time.IsZero():
 		return &keyspb.Moment{Revision: m.Revision}
 	}
-	return &keyspb.Moment{UnixMillis: max(m.Time.UnixMilli(), 1)} // 0 would mean no time
+	message := &keyspb.Moment{UnixMillis: max(m.Time.UnixMilli(), 1)} // 0 would mean no time
+	if m.IsRelative {
+		message.AgeMillis = max(time.Since(m.Time).Milliseconds(), 1)
+	}
+	return message
 }
 
 // RangeAt passes the responses for a range at a past moment to visit, which must copy the values

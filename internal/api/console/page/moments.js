@@ -101,6 +101,12 @@ export async function revisionAt(time) {
   throw new Error(`The history of ${shown(time)} has been compacted. ${fromArchive}`);
 }
 
+/** Returns the cluster's time, which the browser's clock need not show. */
+export async function clusterNow() {
+  const { now } = await connection.read('/console/v1/moments?rev=1');
+  return now ? new Date(now) : new Date(); // during an upgrade, an older member may respond
+}
+
 /** How to reach the history that the tree cannot show. */
 export const fromArchive = 'To restore it from the archive, select a prefix and then Restore keys.';
 

@@ -12,7 +12,7 @@ import { parse, show, toQuery } from './keytext.js';
 import { readKey, writeKey } from './key.js';
 import { addressed, goTo } from './keys.js';
 import { stale } from './keytree.js';
-import { fromArchive, parsePast, revisionAt, shown, timesOf } from './moments.js';
+import { clusterNow, fromArchive, parsePast, revisionAt, shown, timesOf } from './moments.js';
 import { CommandElement, command, failure } from './parts.js';
 
 /** @typedef {import('./key.js').Entry} Entry */
@@ -186,7 +186,7 @@ class Time extends CommandElement {
 
   /** Resolves the typed revision or time to a revision. */
   async #find() {
-    const wanted = parsePast(this.#typed);
+    const wanted = parsePast(this.#typed, await clusterNow());
     return 'revision' in wanted ? wanted.revision : revisionAt(wanted.time);
   }
 

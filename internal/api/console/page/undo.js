@@ -9,7 +9,7 @@ import { UnknownOutcome, connection, sentence } from './connection.js';
 import { checkbox, confirmAction, consequence, field } from './dialog.js';
 import { h } from './element.js';
 import { printable, show } from './keytext.js';
-import { parsePast, shown } from './moments.js';
+import { clusterNow, parsePast, shown } from './moments.js';
 import { command, failure } from './parts.js';
 import { renderChanges, renderCounts } from './subtree.js';
 
@@ -44,7 +44,7 @@ export const restorePrefix = (prefix, revision) =>
     title: `Restore ${show(prefix)}`,
     action: 'Restore keys',
     to: revision ? String(revision) : '',
-    target: ({ to }) => parsePast(to),
+    target: async ({ to }) => parsePast(to, await clusterNow()),
   });
 
 /**
@@ -80,7 +80,7 @@ class Preview {
 
   /**
    * @param {string} prefix
-   * @param {(values: Values) => Target} target
+   * @param {(values: Values) => Target | Promise<Target>} target
    * @param {() => void} update
    */
   async load(prefix, target, update) {
@@ -91,7 +91,7 @@ class Preview {
     try {
       const { leased, resume } = this.inputs;
       const fields = resume ? { resume } : { prefix: btoa(prefix), include_leased: leased };
-      const selected = resume ? {} : target(this.inputs);
+      const selected = resume ? {} : await target(this.inputs);
       const body = { ...fields, ...selected };
       /** @type {Result} */
       const result = await connection.read(path, { body, onProgress, signal: this.aborter.signal });
@@ -198,7 +198,7 @@ class UnfinishedUndos {
  * @param {string} options.title
  * @param {string} options.action
  * @param {string} [options.to] the initial text of the moment's field, if there is one
- * @param {(values: Values) => Target} options.target
+ * @param {(values: Values) => Target | Promise<Target>} options.target
  */
 async function undo(prefix, { title, action, to, target }) {
   /** @type {Preview | null} */ let preview = null;
