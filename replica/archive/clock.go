@@ -137,7 +137,7 @@ func (h *History) Bracket(
 		return sound[0].from, sound[0].to, nil
 	case len(sound) == 0 && !last.Time.After(t):
 		return last, after, nil
-	case len(crossings) == 0 || len(sound) == 0 && marks[0].Time.After(t):
+	case len(crossings) == 0 || (len(sound) == 0 && marks[0].Time.After(t)):
 		return before, marks[0], nil
 	}
 	_, before = crossings[len(crossings)-1].candidates(steps)

@@ -83,7 +83,7 @@ func locateInStep(
 		return 0, err
 	}
 	if step.Until.UnixMilli() < at.UnixMillis && step.Revision < needed {
-		if step.Revision < marked || step.Revision == marked && !step.IsBeforeCompaction {
+		if step.Revision < marked || (step.Revision == marked && !step.IsBeforeCompaction) {
 			return 0, nil
 		}
 		c, err := searchTime(step.Store, at.UnixMillis)

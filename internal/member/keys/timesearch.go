@@ -254,7 +254,8 @@ func (s *timeSearch) secondClocks(o order) (clocks [][]sample) {
 	for i := 1; i < len(o.trusted); i++ {
 		previous, next := o.trusted[i-1], o.trusted[i]
 		run := s.samples[previous+1 : next]
-		if isNewest := next == len(s.samples)-1; len(run) > 1 || len(run) == 1 && isNewest {
+		isNewest := next == len(s.samples)-1
+		if len(run) > 1 || (len(run) == 1 && isNewest) {
 			clocks = append(clocks, run)
 		}
 		for _, outlier := range run {
