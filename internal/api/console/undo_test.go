@@ -95,7 +95,8 @@ type stoppingKeys struct {
 
 func (k *stoppingKeys) Txn(ctx context.Context, txn *pb.TxnRequest) (*pb.TxnResponse, error) {
 	if txn.Success[0].GetRequestRange() == nil {
-		if k.writesLeft--; k.writesLeft < 0 {
+		k.writesLeft--
+		if k.writesLeft < 0 {
 			return nil, errors.New("stopped")
 		}
 	}

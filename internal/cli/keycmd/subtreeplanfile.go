@@ -152,7 +152,8 @@ func printUnfinishedPlans(out io.Writer, dir string, flags []string) {
 		fmt.Fprintf(out, "The %s of %s is unfinished. Delete its plan, or review and finish it "+
 			"with:\n  %s\n", header.Operation, header.Saved.Local().Format(time.RFC3339),
 			resumeCommand(path, flags...))
-		if listed++; listed == maxListedPlans {
+		listed++
+		if listed == maxListedPlans {
 			return
 		}
 	}

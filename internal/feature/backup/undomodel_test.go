@@ -101,7 +101,9 @@ func openUndoModel(t *testing.T, seed uint64) *undoModel {
 		cfg.Archive = &archive.Config{Store: to, Interval: time.Millisecond}
 	}
 	limit := func(a *member.Assembly) error {
-		a.Space.Limits = func() space.Limits { return space.Limits{QuotaBytes: m.quotaBytes.Load()} }
+		a.Space.Limits = func() space.Limits {
+			return space.Limits{QuotaBytes: m.quotaBytes.Load()}
+		}
 		return nil
 	}
 	m.member = membertest.OpenReady(t, cfg, limit, attachBackup,
@@ -127,7 +129,8 @@ func (m *undoModel) intercept(
 	if r == nil || r.isCutOff {
 		return nil, lost
 	}
-	if r.requestsLeft--; r.requestsLeft == 0 {
+	r.requestsLeft--
+	if r.requestsLeft == 0 {
 		how = r.how
 	}
 	if how == filled {
@@ -142,11 +145,13 @@ func (m *undoModel) intercept(
 	if how == uninterrupted || how == filled {
 		return resp, err
 	}
-	if r.killed = how == killedBefore || how == killedAfter; r.killed {
+	r.killed = how == killedBefore || how == killedAfter
+	if r.killed {
 		r.killedOut, r.killedPlans = r.out.String(), m.plans()
 	}
 	r.cancel()
-	if r.isCutOff = how != signaled; r.isCutOff {
+	r.isCutOff = how != signaled
+	if r.isCutOff {
 		return nil, lost
 	}
 	return resp, err

@@ -72,7 +72,8 @@ func (s Source) checkInOrder(
 		case resp.Shortage != "":
 			shortage = resp.Shortage // the check continues, because the last one has the whole need
 		}
-		if checked += int64(len(b)); s.Progress != nil {
+		checked += int64(len(b))
+		if s.Progress != nil {
 			s.Progress(checked, 0)
 		}
 		growth = resp.Growth

@@ -257,7 +257,8 @@ func TestInterruptedTrialIsNoUnknownOutcome(t *testing.T) {
 		interrupt()
 		return nil, unknown
 	}
-	if err := a.Apply(ctx, p, schedule); !errors.Is(err, context.Canceled) || errors.Is(err, unknown) {
+	err := a.Apply(ctx, p, schedule)
+	if !errors.Is(err, context.Canceled) || errors.Is(err, unknown) {
 		t.Errorf("got %v", err)
 	}
 }

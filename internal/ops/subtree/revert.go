@@ -57,7 +57,8 @@ func (u *undoPlanner) revert(ctx context.Context) error {
 		if err := u.revertKeys(ctx, page, effects); err != nil {
 			return err
 		}
-		if done += len(page); u.source.Progress != nil {
+		done += len(page)
+		if u.source.Progress != nil {
 			u.source.Progress(int64(done), int64(len(keys)))
 		}
 	}

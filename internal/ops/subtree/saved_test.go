@@ -60,7 +60,8 @@ func (c savedChange) resume(txns int) (*subtree.SavedPlan, error) {
 	a := subtree.Applier{Source: source, SkipConflicts: true, Saved: saved}
 	a.Execute = func(ctx context.Context, txn *pb.TxnRequest) (*pb.TxnResponse, error) {
 		resp, err := c.kv.Txn(ctx, txn)
-		if txns--; txns == 0 {
+		txns--
+		if txns == 0 {
 			return nil, errInterrupted
 		}
 		return resp, err
