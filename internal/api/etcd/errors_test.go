@@ -19,6 +19,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/local"
+	"github.com/kvorum/kvorum/internal/member/request"
 	"github.com/kvorum/kvorum/replica"
 )
 
