@@ -1,8 +1,8 @@
 package keycmd
 
 import (
-	"context"
 	"bytes"
+	"context"
 	"fmt"
 	"strings"
 

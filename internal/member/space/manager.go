@@ -188,8 +188,8 @@ func (m *Manager) Observe() (all []health.Observation) {
 	compact := ""
 	if revision := m.Local.Revision(); revision > m.Store.CompactRevision() {
 		// The snapshot keeps the history, which may be the only copy of deleted keys.
-		compact = fmt.Sprintf("kvorum snapshot save history-%d.db && kvorum compact %[1]d",
-			revision)
+		compact = fmt.Sprintf("kvorum snapshot save history-%d.db --root-only && "+
+			"kvorum compact %[1]d", revision)
 	}
 	for _, a := range m.Local.ActiveAlarms() {
 		o := health.Alarm(a.MemberID, a.Alarm.String())
