@@ -261,6 +261,11 @@ func (c *Catalog) prunable(ctx context.Context, from Store, keep pruned) (out []
 	left := make(map[uint32]bool)
 	var notes []Object
 	keptLabel := c.labelOf(keep)
+	// Indexes and labels can be compared only within the history of the boundary.
+	precedes := func(n name, endsBeforeBoundary bool) bool {
+		isOfEarlierHistory := n.run < keep.Run && !c.follows(keep.Run, n)
+		return isOfEarlierHistory || (n.run <= keep.Run && endsBeforeBoundary)
+	}
 	err = from.List(ctx, runPrefix, "", func(o Object) error {
 		n, ok := parseName(o.Name)
 		if !ok {
@@ -272,11 +277,9 @@ func (c *Catalog) prunable(ctx context.Context, from Store, keep pruned) (out []
 			notes = append(notes, o)
 			return nil
 		case kindLog:
-			remove = n.run < keep.Run && !c.follows(keep.Run, n) ||
-				n.run <= keep.Run && n.mark.Index <= keep.Index
+			remove = precedes(n, n.mark.Index <= keep.Index)
 		case kindIndex:
-			remove = n.run < keep.Run && !c.follows(keep.Run, n) ||
-				n.run <= keep.Run && n.mark.Label <= keptLabel
+			remove = precedes(n, n.mark.Label <= keptLabel)
 		default:
 			remove = !keep.keeps(n.run, n.mark.Index) || c.abandoned(n)
 		}

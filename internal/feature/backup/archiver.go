@@ -61,6 +61,8 @@ type Archiver struct {
 	replaying           chan struct{}
 	// compactedAt is when this member last applied a compaction that can be indexed, or nil.
 	compactedAt atomic.Pointer[time.Time]
+	// keptCompactions counts the compactions that wait for the index or are being added to it.
+	keptCompactions atomic.Int32
 
 	mu sync.Mutex
 	// misplaced is the result of the last check of the location.
@@ -89,6 +91,7 @@ func (a *Archiver) Start(tasks *supervisor.Supervisor) {
 	tasks.GoWhileLeader(a.write)
 	tasks.GoAfterCutover(func(ctx context.Context) { a.cfg.Group.runStandIn(ctx, a.write) })
 	tasks.BeforeStop(a.FlushBriefly)
+	tasks.BeforeStop(a.finishIndex)
 }
 
 // write records the archive and tests restores until ctx is done.

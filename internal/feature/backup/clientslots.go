@@ -36,7 +36,8 @@ func (s *clientSlots) acquire(ctx context.Context, client string) (release func(
 	leave := func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if c.users--; c.users == 0 {
+		c.users--
+		if c.users == 0 {
 			delete(s.clients, client)
 		}
 	}

@@ -19,6 +19,9 @@ const (
 	// Meanwhile, the member cannot free the disk space of the discarded revisions.
 	indexStallTimeout  = 30 * time.Second
 	indexRetryInterval = 250 * time.Millisecond
+	// finishIndexTimeout limits how long a shutdown waits for the index.
+	finishIndexTimeout  = time.Second
+	finishIndexInterval = 5 * time.Millisecond
 )
 
 var errIndexStalled = errors.New("the archive has made no progress for 30 seconds")
@@ -40,6 +43,7 @@ func (a *Archiver) observeCompaction(keep func() *store.Discarded) {
 	defer a.mu.Unlock()
 	// The queue has space unless it is full now, because only this goroutine adds to it.
 	if a.isWriting && a.unindexed != nil && len(a.unindexed) < cap(a.unindexed) {
+		a.keptCompactions.Add(1)
 		a.unindexed <- unindexed{keep(), now}
 	}
 }
@@ -84,7 +88,17 @@ func (a *Archiver) setQueue(queue chan unindexed) {
 	a.unindexed = queue
 }
 
+// finishIndex waits briefly for the indexer, so that a restart leaves no gap in the index.
+func (a *Archiver) finishIndex() {
+	ctx, cancel := context.WithTimeout(context.Background(), finishIndexTimeout)
+	defer cancel()
+	for a.keptCompactions.Load() > 0 && ctx.Err() == nil {
+		wait.For(ctx, finishIndexInterval)
+	}
+}
+
 func (a *Archiver) release(c unindexed) {
+	defer a.keptCompactions.Add(-1)
 	if err := c.Close(); err != nil {
 		a.log.Warn("failed to release the compacted revisions", "error", err)
 	}

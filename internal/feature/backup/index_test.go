@@ -28,6 +28,7 @@ import (
 	"github.com/kvorum/kvorum/internal/ops/subtree"
 	"github.com/kvorum/kvorum/internal/storage/historyindex"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
+	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -387,6 +388,59 @@ func TestOutageDoesNotKeepCompactedRevisions(t *testing.T) {
 		for revision := int64(2); revision <= 4; revision++ {
 			m.expect("read", "k", subtree.Moment{Revision: revision},
 				map[string]string{"k": fmt.Sprint(revision)})
+		}
+	})
+}
+
+// slowStore is an archive that takes a while for each object of the index.
+type slowStore struct{ archive.Store }
+
+func (s slowStore) Put(ctx context.Context, name string, data []byte) error {
+	if strings.Contains(name, "/index-") && !wait.For(ctx, 200*time.Millisecond) {
+		return ctx.Err()
+	}
+	return s.Store.Put(ctx, name, data)
+}
+
+func TestShutdownFinishesTheIndex(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, to := openPast(t, vfs.NewMem(),
+			func(to archive.Store) archive.Store { return slowStore{to} })
+		m.compact(3)
+		m.member.Close()
+		c, err := archive.Load(t.Context(), to)
+		if err != nil || !historyindex.IsComplete(c.Last(), 3) {
+			t.Errorf("the index is incomplete: %v", err)
+		}
+	})
+}
+
+// TestSlowClientLosesAnAwaitedReplay lets one client stop reading in the middle of a replay.
+func TestSlowClientLosesAnAwaitedReplay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, _ := openPast(t, vfs.NewMem(),
+			func(to archive.Store) archive.Store { return withoutIndex{to} })
+		then := indexedMember{pastModel: m}.fill("/a/", 100, strings.Repeat("v", 10_000))
+		m.member.MustPut(t, "k", "later")
+		m.compact(then + 1)
+		var otherErr error
+		err := m.member.Keys.PastRange(t.Context(), &keyspb.PastRangeRequest{
+			Range: &pb.RangeRequest{Key: []byte("/a/"), RangeEnd: []byte("/a0")},
+			At:    &keyspb.Moment{Revision: then},
+		}, func(resp *keyspb.PastRangeResponse) error {
+			if resp.Range == nil {
+				return nil
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+			defer cancel()
+			otherErr = archiverOf(m.member).Walk(ctx, keys.Walk{
+				Client: "other", Keys: mvcc.Selection{Key: "k"}, From: archive.Point{Label: 2},
+				Visit: func(context.Context, keys.Step) (bool, error) { return true, nil },
+			})
+			return nil
+		})
+		if otherErr != nil || err == nil || !strings.Contains(err.Error(), "receives slowly") {
+			t.Errorf("the slow client got %v, and the other one %v", err, otherErr)
 		}
 	})
 }

@@ -84,7 +84,8 @@ func (a *Archiver) visitIndex(ctx context.Context, w keys.Walk) error {
 			time.Since(grewAt) < catchUpTimeout && !historyindex.IsComplete(h, compacted)
 		switch {
 		case a.member.Store.CompactRevision() != compacted:
-			if overtaken++; overtaken == maxOvertaken {
+			overtaken++
+			if overtaken == maxOvertaken {
 				return err
 			}
 		case !isPending:

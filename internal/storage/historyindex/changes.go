@@ -66,7 +66,8 @@ func (r *Reader) listDiscarded(from int64) (listedChanges, error) {
 	cutAt := 2 * limit
 	err := r.scan(changesFrom(mvcc.Revision{Main: from}, l.next), func() *version { return end },
 		func(v *version) {
-			if l.changes = append(l.changes, v.Revision); len(l.changes) < cutAt {
+			l.changes = append(l.changes, v.Revision)
+			if len(l.changes) < cutAt {
 				return
 			}
 			slices.SortFunc(l.changes, mvcc.Revision.Compare)
@@ -136,7 +137,8 @@ func (r *Reader) nextEvents(changes []mvcc.Revision, maxBytes int) ([]mvcc.Event
 		if err != nil {
 			return nil, 0, err
 		}
-		if i, found = slices.BinarySearchFunc(r.events.versions, wanted, compareRevisions); !found {
+		i, found = slices.BinarySearchFunc(r.events.versions, wanted, compareRevisions)
+		if !found {
 			return nil, 0, fmt.Errorf("%w: a part has been replaced", ErrUnusable)
 		}
 	}

@@ -66,7 +66,8 @@ func (c *objectCache) fetch(ctx context.Context, objects []archive.IndexObject) 
 	bodies, errs := make([][]byte, len(objects)), make([]error, len(objects))
 	var reads sync.WaitGroup
 	for i, o := range objects {
-		if bodies[i] = c.bodies[o]; bodies[i] == nil {
+		bodies[i] = c.bodies[o]
+		if bodies[i] == nil {
 			reads.Go(func() { bodies[i], errs[i] = o.Read(ctx, c.from) })
 		}
 	}
@@ -87,7 +88,8 @@ func (c *objectCache) keep(o archive.IndexObject, body []byte) {
 	if c.bodies[o] != nil {
 		return
 	}
-	if c.sizeBytes += int64(len(body)); c.sizeBytes > c.maxBytes {
+	c.sizeBytes += int64(len(body))
+	if c.sizeBytes > c.maxBytes {
 		clear(c.bodies)
 		c.sizeBytes = int64(len(body))
 	}
@@ -97,7 +99,8 @@ func (c *objectCache) keep(o archive.IndexObject, body []byte) {
 // charge counts bytes that the Reader decodes. A long list of changes needs many passes over the
 // parts, which are sorted by key, and may cost more than a replay.
 func (c *objectCache) charge(sizeBytes int64) error {
-	if c.allowanceBytes -= sizeBytes; c.allowanceBytes < 0 {
+	c.allowanceBytes -= sizeBytes
+	if c.allowanceBytes < 0 {
 		return errTooCostly
 	}
 	return nil

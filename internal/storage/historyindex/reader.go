@@ -112,7 +112,8 @@ func Open(ctx context.Context, from Source, keys mvcc.Selection) (*Reader, error
 	if last.hasTimes {
 		timedFrom = int64(heads[len(heads)-1].From)
 	}
-	if r.times = chain(from.History, timesPart, timedFrom); len(r.times) > 0 {
+	r.times = chain(from.History, timesPart, timedFrom)
+	if len(r.times) > 0 {
 		timedFrom = int64(r.times[0].From)
 	}
 	r.oldest = max(int64(heads[0].From), timedFrom)

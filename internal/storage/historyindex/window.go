@@ -53,7 +53,8 @@ func (r *Reader) collect(q query) (w window, err error) {
 	err = r.scan(q, func() *version { return w.next }, func(v *version) {
 		w.versions = append(w.versions, v.clone())
 		// Cutting only when the window has doubled limits the cost of sorting.
-		if sizeBytes += v.sizeBytes(); sizeBytes > 2*r.Limits.WindowBytes {
+		sizeBytes += v.sizeBytes()
+		if sizeBytes > 2*r.Limits.WindowBytes {
 			sizeBytes = w.cut(q.compare, r.Limits.WindowBytes)
 		}
 	})
