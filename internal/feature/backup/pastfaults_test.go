@@ -195,6 +195,41 @@ func TestPastOmitsATestOfTheBackup(t *testing.T) {
 	})
 }
 
+// skewedPast resolves each time to a fixed revision for the keys under /b/.
+type skewedPast struct {
+	*keys.Service
+	revision int64
+}
+
+func (p skewedPast) PastRange(
+	ctx context.Context, req *keyspb.PastRangeRequest, send func(*keyspb.PastRangeResponse) error,
+) error {
+	if req.At.UnixMillis != 0 && string(req.Range.Key) == "/b/" {
+		req.At = &keyspb.Moment{Revision: p.revision}
+	}
+	return p.Service.PastRange(ctx, req, send)
+}
+
+func TestUndoResolvesTheTimeForEachPrefix(t *testing.T) {
+	t.Parallel()
+	m, _ := openPast(t, vfs.NewMem(), nil)
+	m.member.MustPut(t, "/a/1", "good") // revision 5
+	m.member.MustPut(t, "/b/1", "good")
+	m.pause()
+	m.member.MustPut(t, "/a/1", "bad")
+	m.member.MustPut(t, "/b/1", "doubtful")
+	for revision, isRejected := range map[int64]bool{5: true, 6: false, 7: false, 8: true} {
+		source := m.source()
+		source.Past = skewedPast{m.member.Keys, revision}
+		_, err := source.PlanUndo(t.Context(), subtree.UndoOptions{
+			Prefixes: []string{"/a/", "/b/"}, To: subtree.Moment{Time: m.pauses[0].Time},
+		})
+		if errors.Is(err, subtree.ErrCannotUndo) != isRejected || (err != nil) != isRejected {
+			t.Errorf("with revision %d for the second prefix: %v", revision, err)
+		}
+	}
+}
+
 // unlistedStore is an archive that cannot be listed once isDown is set.
 type unlistedStore struct {
 	archive.Store

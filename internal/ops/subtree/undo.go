@@ -10,6 +10,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/kvorum/kvorum/client/keyspb"
 )
 
 // undoPartBytes is the size at which PlanUndoInParts ends a part.
@@ -148,6 +150,11 @@ type undoPlanner struct {
 func (u *undoPlanner) returnToMoment(ctx context.Context) error {
 	to, seen := u.options.To, u.options.Seen
 	for _, prefix := range u.plan.Prefixes {
+		if to.Time.IsZero() && !u.options.To.Time.IsZero() {
+			if err := u.checkSameMoment(ctx, prefix, to.Revision); err != nil {
+				return err
+			}
+		}
 		unchanged, differs := u.plan.Unchanged, false
 		err := u.source.compare(ctx, prefix, to, u.source.newCursor(prefix, seen), u.plan,
 			func(then, now *mvccpb.KeyValue) error {
@@ -169,6 +176,32 @@ func (u *undoPlanner) returnToMoment(ctx context.Context) error {
 		to, seen = Moment{Revision: u.plan.PastRevision}, u.plan.Revision
 	}
 	return nil
+}
+
+// checkSameMoment fails unless a prefix was at the requested time as it was at a revision. A member
+// resolves a time only for the keys that it reads, and wrong clocks may affect only this prefix.
+func (u *undoPlanner) checkSameMoment(ctx context.Context, prefix string, revision int64) error {
+	key, end := u.source.bounds(prefix)
+	count := &pb.RangeRequest{Key: key, RangeEnd: end, CountOnly: true}
+	own, err := u.source.RangeAt(ctx, count, u.options.To,
+		func(*pb.RangeResponse) error { return nil })
+	if err != nil {
+		return fmt.Errorf("read prefix %q: %w", prefix, err)
+	}
+	if own == revision {
+		return nil
+	}
+	first, last := min(own, revision), max(own, revision)
+	return u.source.Changes(ctx, &keyspb.ChangesRequest{
+		Key: key, RangeEnd: end, Limit: 1,
+		Since: &keyspb.Moment{Revision: first + 1}, Until: &keyspb.Moment{Revision: last},
+	}, func(resp *keyspb.ChangesResponse) error {
+		if len(resp.Changes) == 0 && resp.Gap == nil {
+			return nil
+		}
+		return fmt.Errorf("%w: that time is revision %d for %q, but %d for %q: specify a revision",
+			ErrCannotUndo, revision, u.plan.Prefixes[0], own, prefix)
+	})
 }
 
 // restore plans to return a key from its state now to an earlier one. One of them may be nil.
