@@ -98,9 +98,13 @@ func (c *subtreeChange) save(p *preparedChange) (err error) {
 func (c *subtreeChange) keepPlan(
 	cmd *cobra.Command, p *preparedChange, hasBegun bool, cause error,
 ) error {
-	// With a conflict, an atomic plan can never be applied.
-	isNeeded := hasBegun ||
-		(c.needsHistory() && !(c.atomic && errors.Is(cause, subtree.ErrConflict)))
+	// With a conflict, an atomic plan can never be applied. If it has been saved, however, its
+	// write may have compacted the values away, so the other keys must remain restorable.
+	isImpossible := c.atomic && errors.Is(cause, subtree.ErrConflict)
+	if isImpossible && c.saved != nil {
+		c.atomic, isImpossible = false, false
+	}
+	isNeeded := hasBegun || (c.needsHistory() && !isImpossible)
 	if !isNeeded {
 		c.removePlan(cmd)
 		return cause
