@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/raft/scratch"
 	"github.com/kvorum/kvorum/internal/storage/historyindex"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -30,7 +31,7 @@ const (
 	// maxOvertaken is the number of compactions during one Walk after which it turns to a replay,
 	// which they do not affect.
 	maxOvertaken = 32
-	// indexReadsPerClient limits the memory of one client's reads of the index.
+	// indexReadsPerClient keeps one user from taking the memory of the others on its host.
 	indexReadsPerClient = 4
 )
 
@@ -61,6 +62,13 @@ func (a *Archiver) visitIndex(ctx context.Context, w keys.Walk) error {
 		return err
 	}
 	defer release()
+	memory, err := budget.FromContext(ctx).BeginStream(ctx, a.cfg.Index.ReaderBytes())
+	if err != nil {
+		return err
+	}
+	defer memory.End()
+	// That includes the reads of the store. If those waited for memory too, they could deadlock.
+	ctx = budget.NewContext(ctx, nil)
 	objects, grewAt := 0, time.Now()
 	for overtaken := 0; ; {
 		c, err := a.awaitCompacted(ctx)

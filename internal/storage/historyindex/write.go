@@ -16,8 +16,7 @@ import (
 type Limits struct {
 	// SortBytes is the size of the versions that Write sorts at once.
 	SortBytes int64
-	// WindowBytes is the size of the versions that a Reader selects at once. It needs about five
-	// times as much memory.
+	// WindowBytes is the size of the versions that a Reader selects at once.
 	WindowBytes int64
 	// PartBytes is the size of a part, which is the least that a read fetches.
 	PartBytes int
@@ -37,6 +36,10 @@ func LimitsFor(usableBytes int64) Limits {
 		PartBytes:   256 << 10, TimesRevisions: 1 << 16, HeadTimes: 4096, FreeBytes: 1 << 20,
 	}
 }
+
+// ReaderBytes estimates the memory of a Reader: a window that has doubled before it is cut, one of
+// previous values, the list of changes, and the cached and the arriving objects.
+func (l Limits) ReaderBytes() int64 { return 6 * l.WindowBytes }
 
 // valuesPercent is the size of the index, in percent of the rest of the archive, above which it
 // omits the values that the log has. It leaves space for the keys, which are never omitted.
