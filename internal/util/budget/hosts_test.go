@@ -89,6 +89,15 @@ func TestStreamsLeaveMemoryToOthers(t *testing.T) {
 		built.Release()
 		endAll()
 
+		for begin("slow", mib) { // fills the share
+		}
+		for range 4 {
+			if !begin("light", mib/4) {
+				t.Error("a host that holds little had to wait for the streams of another")
+			}
+		}
+		endAll()
+
 		if !begin("diff", 7*mib) || !begin("diff", 7*mib) || begin("diff", mib) {
 			t.Error("a host must get two streams beyond half of the budget, and no third")
 		}

@@ -44,7 +44,9 @@ func (b *Budget) tryBeginStream(host string, n int64) bool {
 	own := b.hosts.byName[host]
 	// The first stream of a host needs only free memory. Further ones leave some to the responses
 	// that are built at once, even to those of the same host, which may be a proxy.
-	if own.streams > 0 && n > SmallBytes {
+	// A light host is exempt, because the share may be full of another host's slow streams.
+	isLight := own.streamBytes+n <= b.Limit()/lightShare
+	if own.streams > 0 && n > SmallBytes && !isLight {
 		share := b.Limit() / 2
 		if own.streams == 1 {
 			// A client that compares two ranges does not finish the first one without the second.
