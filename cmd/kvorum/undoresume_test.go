@@ -76,3 +76,17 @@ func TestPlanIsSavedWithoutAHomeDirectory(t *testing.T) {
 	expect(t, exitFailure, append(undo, "--plan-dir="+file), "nothing was written")
 	expect(t, 0, undo, "2 created", filepath.Join(os.TempDir(), "kvorum-undo-"))
 }
+
+// TestSnapshotKeepsTheHistory follows the advice to save a snapshot before a compaction.
+func TestSnapshotKeepsTheHistory(t *testing.T) {
+	s, dir := startServed(t, "http"), t.TempDir()
+	file, restored := filepath.Join(dir, "history.db"), filepath.Join(dir, "old")
+	mustRun(t, []string{"--endpoints=" + s.client}, "put /shop/a good", "del /shop/a",
+		"snapshot save "+file, "compact 3")
+	expect(t, 0, []string{
+		"snapshot", "restore", file, "--data-dir", restored, "--rehearsal", "--bump-revision", "0",
+	})
+	old := newServe(t, restored)
+	old.start(t)
+	expectOutput(t, old, "subtree export /shop/ --at 2", 0, "good")
+}

@@ -55,6 +55,7 @@ var authRows = []authRow{
 	{"GET change-sets?prefix=a/", "", onlyUser, 200},
 	{"POST undo", `{"prefix":"YS8=","revision":1}`, onlyUser, 200},
 	{"GET undo-plans", "", users, 200},
+	{"GET undo-check?key=a/1", "", onlyUser, 200},
 	{"GET deleted?prefix=a/", "", onlyUser, 200},
 	{"GET export?prefix=a/", "", onlyUser, 200},
 	{"HEAD changes?key=a/1", "", onlyUser, 200},
