@@ -26,8 +26,8 @@ func (m *Manager) Predict(sizeBytes, historyBytes int64) (compacts bool, err err
 	if liveBytes >= quota {
 		remedy += ", or delete other keys"
 	}
-	return false, fmt.Errorf("the database would need %s, of which %s is history, and the "+
-		"storage quota is %s: %s", terminal.Size(sizeBytes), terminal.Size(historyBytes),
+	return false, fmt.Errorf("the database would need %s, including the values that this "+
+		"replaces, and the storage quota is %s: %s", terminal.Size(sizeBytes),
 		terminal.Size(quota), remedy)
 }
 
