@@ -28,6 +28,7 @@ Growth is measured from revision 1 \(--since 1h\).
 The deletes of the latest revision \(68 B\) can.*
 A compaction would free 200 B. .*
 undo and history .* archive.
+To keep a copy of the history, .*
   kvorum compact 6 --endpoints=`+s.client+"\n$")
 	expectOutput(t, s, "du /a/1", 0, `PREFIX\n200 B .* /a/1\n\n`)
 	expectOutput(t, s, "du -d 0", 0, `PREFIX\n436 B .*\n\n`)

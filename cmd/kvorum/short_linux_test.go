@@ -87,7 +87,7 @@ func TestRequestsOfShortCommands(t *testing.T) {
 	for _, c := range [][2]string{
 		{"put k v", "Put:1"},
 		{"get k", "Range:1"},
-		{"del k", "DeleteRange:1"},
+		{"del k", "Check:1 DeleteRange:1"},
 		{"compact 2", "Compact:1"},
 		{"lease grant 60", "LeaseGrant:1"},
 		{"lease list", "LeaseLeases:1"},

@@ -143,7 +143,8 @@ func TestPastOfAPrefixSurvivesCompaction(t *testing.T) {
 	}
 	expectOutput(t, s, "diff --user=ada:pw --file "+file, exitUsage, "as in kvorum diff /app/")
 	parts, _ := filepath.Glob(filepath.Join(archive, "run-*", "base-*", "part-*"))
-	for _, part := range parts {
+	index, _ := filepath.Glob(filepath.Join(archive, "run-*", "index-*"))
+	for _, part := range append(parts, index...) {
 		must(t)(nil, os.WriteFile(part, []byte("corrupt"), 0o600))
 	}
 	expectOutput(t, s, "get a/x --rev 2 --user=ada:pw", exitUnavailable, `^[^/]*a/x[^/]*$`)
