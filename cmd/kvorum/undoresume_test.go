@@ -39,6 +39,27 @@ func TestUndoThatDoesNotFitSavesItsValues(t *testing.T) {
 	expect(t, 0, printedCommand(t, finished, "--yes"), "6 deleted")
 }
 
+// TestPlanKeepsTheValueOfASkippedKey lets an application recreate a key after the compaction.
+func TestPlanKeepsTheValueOfASkippedKey(t *testing.T) {
+	s := startServed(t, "http", "--quota-backend-bytes=100000")
+	plans, at := t.TempDir(), "--endpoints="+s.client
+	for i := range 6 {
+		mustRun(t, []string{at}, fmt.Sprint("put c/", i, " ", strings.Repeat("v", 10_000)))
+	}
+	undo := printedCommand(t, runLine(t, "", "del", "--prefix", "c/", at), "--plan-dir="+plans)
+	resume := append(printedCommand(t, expect(t, exitFailure, undo)), "--yes")
+	mustRun(t, []string{at}, "put c/3 default", "compact 9")
+	expect(t, exitFailure, resume, "5 created", "--overwrite", "may need an archive")
+	if again := expect(t, exitFailure, resume); strings.Contains(fmt.Sprint(again), "To undo") {
+		t.Errorf("a run without changes has printed an undo: %v", again)
+	}
+	expect(t, 0, append(resume, "--overwrite"), "0 created, 1 updated")
+	expectOutput(t, s, "get c/3", 0, "^v{1000}")
+	if left, err := os.ReadDir(plans); err != nil || len(left) > 0 {
+		t.Errorf("left %v, %v", left, err)
+	}
+}
+
 func TestDryRunPredictsRejectionsForAnyUser(t *testing.T) {
 	s := startServed(t, "http", "--bcrypt-cost=4")
 	at := []string{"--endpoints=" + s.client}

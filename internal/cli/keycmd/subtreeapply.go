@@ -42,10 +42,22 @@ func (c *subtreeChange) apply(cmd *cobra.Command, p *preparedChange) error {
 		// The last transaction of an earlier run can also arrive after this one has begun.
 		w.unknown = isUnknown || c.saved.Unrecorded || len(a.Unneeded) > 0
 	}
-	if err == nil {
+	mayBeCompacted := c.isResumed || p.schedule.Compacts
+	// Without the history, the plan has the only copy of the values that it has not restored.
+	hasSkipped := countChangedLater(a.Skipped) > 0 ||
+		(c.isResumed && !c.overwrite && countChangedLater(p.Skipped) > 0)
+	p.keepsSkipped = c.saved != nil && c.needsHistory() && mayBeCompacted && hasSkipped
+	if err == nil && !p.keepsSkipped {
 		c.removePlan(cmd)
 	}
-	p.revert = printUndo(cmd, &c.connect, p.source, w)
+	if err == nil && mayBeCompacted && a.Applied > 0 {
+		w.isCompacted = p.source.IsCompacted(cmd.Context(), p.Changes[0].Key, w.before)
+	}
+	// If nothing was left to do, another command may have finished the change. An undo would then
+	// take back that command, and all others since.
+	if err != nil || !c.isResumed || a.Applied > 0 {
+		p.revert = printUndo(cmd, &c.connect, p.source, w)
+	}
 	if err == nil {
 		if n := len(w.revisions); n > 0 {
 			p.Revision = w.revisions[n-1].Last

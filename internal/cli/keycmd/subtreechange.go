@@ -18,7 +18,12 @@ import (
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
-const confirmationUsage = "apply without a confirmation prompt; required without a terminal"
+const (
+	confirmationUsage = "apply without a confirmation prompt; required without a terminal"
+	compactsWarning   = "kvorum: warning: the cluster will compact its history to make room for " +
+		"this change. Without an archive, neither this change nor earlier ones can then be " +
+		`undone. To keep a copy of the history, first run "kvorum snapshot save".`
+)
 
 // subtreeChange previews or applies the plan of an import, a copy, a rename or an undo.
 type subtreeChange struct {
@@ -27,6 +32,7 @@ type subtreeChange struct {
 	limits              subtree.Limits
 	planDir             string
 	dryRun, atomic, yes bool
+	overwrite           bool // only for a saved plan
 
 	// operation is the name of the command that made the plan.
 	operation string
@@ -50,6 +56,8 @@ type preparedChange struct {
 	clusterID uint64
 	// revert holds the revisions whose revert takes back what apply has written.
 	revert subtree.Revisions
+	// keepsSkipped is set if apply has kept the saved plan for the values of the skipped keys.
+	keepsSkipped bool
 }
 
 func addSubtreeChangeFlags(cmd *cobra.Command) *subtreeChange {
@@ -174,8 +182,11 @@ func (c *subtreeChange) check(cmd *cobra.Command, p *preparedChange) (err error)
 		fmt.Fprintf(stderr, "kvorum: warning: %s\n", p.Warning)
 	}
 	if p.schedule.Compacts {
-		fmt.Fprintln(stderr, "kvorum: warning: the cluster will compact its history to make room "+
-			"for this change; compacted changes can be undone only from an archive")
+		// An undo has its own prompt, which follows.
+		isConfirmed := c.yes || c.dryRun || c.isReviewed()
+		if err := warnOfNoUndo(cmd, isConfirmed, compactsWarning); err != nil {
+			return err
+		}
 	}
 	if p.schedule.Unchecked && c.dryRun {
 		fmt.Fprintln(stderr, "kvorum: warning: the member runs etcd, or Kvorum 0.8.0 or older, so "+
@@ -259,7 +270,11 @@ func (c *subtreeChange) confirm(cmd *cobra.Command, p *preparedChange) error {
 func (c *subtreeChange) checkResult(cmd *cobra.Command, p *preparedChange) error {
 	if changed := countChangedLater(p.Skipped); changed > 0 {
 		remedy := `review with "kvorum history KEY"`
-		if c.needsHistory() {
+		switch {
+		case p.keepsSkipped:
+			remedy += "; the plan still has the values, so delete it, or overwrite with: " +
+				c.resumeCommand(false) + " --overwrite"
+		case c.needsHistory():
 			remedy += `, and overwrite with "kvorum undo KEY --to MOMENT"`
 		}
 		return fmt.Errorf("the %s is incomplete, because %s changed later: %s", c.operation,

@@ -25,6 +25,8 @@ type writes struct {
 	hasLeases bool
 	// failed is set if the command has failed, and unknown if it may have written more.
 	failed, unknown bool
+	// isCompacted is set if the cluster no longer has the revision before.
+	isCompacted bool
 }
 
 // printUndo prints the command that takes writes back, and returns the revisions that it reverts.
@@ -46,6 +48,10 @@ func printUndo(
 	canRevert := !w.unknown && (w.failed || source.CanRevert(ctx, o.Prefixes[0], w.before))
 	if canRevert && !w.failed {
 		o.Revert = source.Shorten(ctx, o.Prefixes, o.Revert)
+	}
+	if w.isCompacted {
+		fmt.Fprintln(out, "The history before this change has been compacted, so an undo may need "+
+			"an archive.")
 	}
 	if canRevert {
 		fmt.Fprintf(out, "To undo this, run:\n  %s\n", undoCommandLine(connect, o))

@@ -389,6 +389,11 @@ func (m *undoModel) finish(args []string, out string, before, want map[string]st
 	if err != nil && !strings.Contains(out, "1 key changed later") {
 		m.t.Errorf("the undo cannot be finished: %v", err)
 	}
+	if err != nil && strings.Contains(out, "the plan still has the values") {
+		for path := range m.plans() { // the colleague's write is to stay
+			membertest.MustSucceed(m.t)(nil, os.Remove(path))
+		}
+	}
 }
 
 // TestUndoMatchesModel runs "kvorum undo" with quotas, autopilot and wrong clocks, interrupts it at

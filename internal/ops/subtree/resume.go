@@ -5,8 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/kvorum/kvorum/internal/ops/errhint"
 )
 
 // Header returns the cluster's ID and revision. The caller must be allowed to read key.
@@ -17,6 +21,14 @@ func (s Source) Header(ctx context.Context, key string) (*pb.ResponseHeader, err
 		return nil, fmt.Errorf("read the cluster ID: %w", err)
 	}
 	return resp.Header, nil
+}
+
+// IsCompacted reports whether a revision is known to have been compacted. The caller must be
+// allowed to read key.
+func (s Source) IsCompacted(ctx context.Context, key string, revision int64) bool {
+	from, _ := bounds(key)
+	_, err := s.KV.Range(ctx, &pb.RangeRequest{Key: from, CountOnly: true, Revision: revision})
+	return errhint.Same(err, rpctypes.ErrGRPCCompacted)
 }
 
 // CheckCluster returns ErrOtherCluster unless source is the cluster of the plan. In another one,
@@ -136,4 +148,41 @@ func (s *SavedPlan) Load(ctx context.Context, source Source) (*Plan, error) {
 	})
 	p.Skipped = s.Skipped()
 	return p, err
+}
+
+// IncludeSkipped adds to the result of Load the changes of the keys that other clients have changed
+// since. The plan may be the only copy of their values. It does not apply to a rename, whose values
+// are outdated once the source key has changed.
+func (s *SavedPlan) IncludeSkipped(ctx context.Context, source Source, p *Plan) error {
+	var skipped []Change
+	var keys []string
+	err := s.eachSaved(func(c savedChange) error {
+		if reason, ok := s.skipped[string(c.Key)]; ok && reason == ChangedLater && c.From == nil {
+			skipped, keys = append(skipped, c.change()), append(keys, string(c.Key))
+		}
+		return nil
+	})
+	if err != nil || len(keys) == 0 {
+		return err
+	}
+	kvs, _, err := source.readKeys(ctx, keys, 0)
+	if err != nil {
+		return err
+	}
+	current := byKey(kvs)
+	for _, c := range skipped {
+		now, planned := current[c.Key], c.result()
+		if planned != nil {
+			planned.Key = []byte(c.Key)
+		}
+		if !isSame(now, planned) {
+			p.Changes = append(p.Changes, changeBetween(now, planned))
+		}
+	}
+	slices.SortFunc(p.Changes, func(a, b Change) int { return strings.Compare(a.Key, b.Key) })
+	p.Skipped = slices.DeleteFunc(p.Skipped, func(k Skipped) bool {
+		_, isIncluded := slices.BinarySearch(keys, k.Key)
+		return isIncluded
+	})
+	return nil
 }
