@@ -98,7 +98,8 @@ func TestStreamsLeaveMemoryToOthers(t *testing.T) {
 		}
 		endAll()
 
-		if !begin("diff", 7*mib) || !begin("diff", 7*mib) || begin("diff", mib) {
+		first, second := begin("diff", 7*mib), begin("diff", 7*mib)
+		if !first || !second || begin("diff", mib) {
 			t.Error("a host must get two streams beyond half of the budget, and no third")
 		}
 		time.AfterFunc(time.Millisecond, open[0].End)

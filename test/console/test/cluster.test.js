@@ -204,13 +204,13 @@ test('the suggested commands free space after the quota is exceeded', async () =
     const table = page.locator('.panel.wide');
     const cut = await table.evaluate((e) => e.scrollWidth - e.clientWidth);
     assert.equal(cut, 0, 'the table of members is cut off');
-    await fix(/^kvorum compact/);
+    await fix(/^kvorum snapshot save .* && kvorum compact/);
     // Live keys fill the quota, and there is no history left to compact.
     await assert.rejects(fill('more'), /space exceeded/);
     await fix(/^kvorum alarm disarm/);
     await full.post('/v3/kv/deleterange', { key: btoa('big/0') });
     await assert.rejects(fill('more'), /space exceeded/);
-    await fix(/^kvorum compact/);
+    await fix(/^kvorum snapshot save .* && kvorum compact/);
     await fill('more');
     assert.deepEqual(errors, []);
     await close();
