@@ -63,7 +63,8 @@ func TestReadAhead(t *testing.T) {
 					}
 					want = want[1:]
 				}
-				if used := responses.Used(); used > read.WindowBytes != c.readsAhead && !last {
+				// Without the two windows, only the largest value is charged.
+				if used := responses.Used(); used > 2*read.WindowBytes != c.readsAhead && !last {
 					return fmt.Errorf("%d bytes are charged", used)
 				}
 				return nil
