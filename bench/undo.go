@@ -84,14 +84,17 @@ func (u *undoBench) measureProcedure(ctx context.Context) error {
 			return err
 		}
 		began := time.Now()
-		for _, step := range [][]string{
+		for i, step := range [][]string{
 			{"history", undoPrefix, "--prefix", "--since=2h", "--limit=0"},
 			{"diff", undoPrefix, "--from=" + moment},
 			{"undo", undoPrefix, "--to=" + moment, "--dry-run"},
 			{"undo", undoPrefix, "--to=" + moment, "--yes"},
 			{"diff", undoPrefix, "--from=" + moment},
 		} {
-			if out, err := u.command(ctx, step...).CombinedOutput(); err != nil {
+			cmd := u.command(ctx, step...)
+			out, err := cmd.CombinedOutput()
+			hasFoundChanges := i == 1 && cmd.ProcessState.ExitCode() == 1 // the first diff
+			if err != nil && !hasFoundChanges {
 				return fmt.Errorf("%s: %w: %s", step[0], err, out)
 			}
 		}
