@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// maxLead is how far replicated time may be ahead before timestamps continue from it. Up to
-	// that, it stands still until the clocks have caught up.
+	// maxLead is how far replicated time may be ahead before timestamps continue from it. With a
+	// smaller lead, replicated time does not advance until the clocks have reached it.
 	maxLead = time.Minute
 	// clockCheckInterval is how often a member reads the clocks of the voters.
 	clockCheckInterval = 5 * time.Second
