@@ -1,6 +1,7 @@
 package tenants
 
 import (
+	"context"
 	"regexp"
 	"strings"
 	"testing"
@@ -15,17 +16,13 @@ func TestRestoreInPlace(t *testing.T) {
 	r.start("--archive=" + r.file("archive"))
 	r.AwaitMetric("kvorum_feature_level", level.Max)
 	at := " --endpoints=" + r.create("a --quota=7MiB")
+	r.awaitRestorable("a", "1")
 	r.succeeds("put k first"+at, "")
 	r.succeeds("put k second"+at, "")
 	r.succeeds("user add root:own"+at, "")
 	r.succeeds("user grant-role root root"+at, "")
 	r.succeeds("auth enable"+at, "")
-	var plan string
-	r.UntilTrue("the first write is archived", func() bool {
-		var err error
-		plan, err = r.kvorum("cluster restore a --rev=2 --dry-run")
-		return err == nil
-	})
+	plan := r.awaitRestorable("a", "2")
 
 	// A restore that fails leaves the cluster running.
 	r.fails("cluster restore a", "specify --at or --rev")
@@ -60,15 +57,26 @@ func TestAuthenticatedRootOpensNoFurtherCluster(t *testing.T) {
 	r.start("--archive=" + r.file("archive"))
 	r.AwaitMetric("kvorum_feature_level", level.Max)
 	at := " --endpoints=" + r.create("a")
+	r.awaitRestorable("a", "1")
 	r.succeeds("put k first"+at, "")
 	r.succeeds("put k second"+at, "")
 	r.EnableAuth("secret")
-	r.UntilTrue("the first write is archived", func() bool {
-		_, err := r.kvorum("cluster restore a --rev=2 --dry-run")
-		return err == nil
-	})
+	r.awaitRestorable("a", "2")
 	r.fails("cluster create b --port="+harness.Port(t), "specify --root-password")
 	r.fails("cluster create b --from-archive=a --port="+harness.Port(t), "--root-password")
 	r.succeeds("cluster restore a --rev=2", "restored")
 	r.succeeds("get k --user="+at, "first")
+}
+
+// awaitRestorable waits until the archive of a cluster has a revision, and returns the plan of its
+// restore. An archive begins with its first base snapshot, which a new cluster takes while it
+// already serves, so a test that restores an early revision first waits for revision 1.
+func (r root) awaitRestorable(cluster, revision string) string {
+	var plan string
+	r.Until("revision "+revision+" is archived", func(context.Context) error {
+		var err error
+		plan, err = r.kvorum("cluster restore " + cluster + " --dry-run --rev=" + revision)
+		return err
+	})
+	return plan
 }
