@@ -50,6 +50,7 @@ DEPLOY_PLATFORMS = $(if $(filter file,$(origin PLATFORMS)),linux/amd64,$(PLATFOR
 # The steps that several rows share.
 SYSTEM_TEST = cd test && $(GO) test -count=1
 BUILD_HELM = cd kubernetes/chart && CGO_ENABLED=0 $(GO) build -o $(CURDIR)/bin/helm helm.sh/helm/v4/cmd/helm
+BUILD_ETCD = CGO_ENABLED=0 $(GO) build -C test/harness/programs/etcd -o $(CURDIR)/bin/etcd-3.7 go.etcd.io/etcd/server/v3
 BUILD_KUBE = test -e $(KUBE) || GO="$(GO)" test/harness/programs/build-kube.sh $(KUBE_VERSION) $(KUBE)
 BUILD_SIM_MACHINES = cd test && overlay=$$($(GO) run ./harness/simos/overlay .build/overlay) && \
 	CGO_ENABLED=0 $(GO) test -c -vet=off -tags simos -overlay "$$overlay" $(BUILD_FLAGS) \
@@ -242,15 +243,17 @@ $(BUILD)
 $(BUILD_KUBE)
 GO="$(GO)" test/etcd/envtest.sh $(KUBE) $(or $(ETCD),bin/kvorum) $(ARGS)
 endef
-## run the manifests on a real control plane backed by Kvorum
+## run the manifests and kubectl-kvorum on a real control plane backed by Kvorum
 define suite.test-kube-cluster
 $(BUILD)
 $(BUILD_ELECTOR)
 $(BUILD_HELM)
 $(BUILD_KUBE)
 CGO_ENABLED=0 $(GO) build -o bin/leaderpage ./examples/leaderpage
-cd kubernetes && CGO_ENABLED=0 $(GO) test ./cluster -run '$(or $(RUN),.)' -count=1 -timeout 60m -v -args \
-  -programs=$(KUBE) -bin=$(CURDIR)/bin -rounds=$(or $(ROUNDS),2)
+cd kubernetes && CGO_ENABLED=0 $(GO) build -trimpath -o ../bin/kubectl-kvorum ./kubectl-kvorum
+$(BUILD_ETCD)
+cd kubernetes && CGO_ENABLED=0 $(GO) test ./cluster -run '$(or $(RUN),.)' -count=1 -timeout 120m -v -args \
+  -programs=$(KUBE) -bin=$(CURDIR)/bin -rounds=$(or $(ROUNDS),2) $(ARGS)
 endef
 ## migrate from etcd under a real API server
 define suite.test-kube-migration
@@ -273,7 +276,7 @@ suite.test-floods = $(GO) test ./internal/feature/shares -count=1 -timeout 60m -
 define suite.test-flood-demonstration
 $(BUILD)
 $(BUILD_KUBE)
-CGO_ENABLED=0 $(GO) build -C test/harness/programs/etcd -o $(CURDIR)/bin/etcd-3.7 go.etcd.io/etcd/server/v3
+$(BUILD_ETCD)
 python3 examples/flood/flood.py $(KUBE)/kube-apiserver bin/etcd-3.7 >bin/flood-etcd
 python3 examples/flood/flood.py $(KUBE)/kube-apiserver bin/kvorum etcd --kubernetes-shares >bin/flood-kvorum
 @for store in etcd kvorum; do sed "s/^/$$store: /" bin/flood-$$store; done
