@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
+	"github.com/kvorum/kvorum/internal/ops/moment"
 	"github.com/kvorum/kvorum/internal/recovery/snapshotfile"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/textutil"
@@ -246,7 +247,7 @@ func RestorePoint(revision uint64, at string) (p archive.Point, err error) {
 	case at == "":
 		return archive.Point{Label: revision}, nil
 	}
-	if p.Time, err = cmdutil.ParseTimestamp(at, time.Now()); err != nil {
+	if p.Time, err = moment.ParseTimestamp(at, time.Now()); err != nil {
 		return p, usage.Errorf("restore: --at %q: %w", at, err)
 	}
 	return p, nil

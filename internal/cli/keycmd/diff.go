@@ -9,6 +9,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
+	"github.com/kvorum/kvorum/internal/ops/moment"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -17,7 +18,7 @@ import (
 type diffCommand struct {
 	connect  clientflags.Flags
 	output   terminal.OutputFlag
-	from, to momentFlag
+	from, to moment.Flag
 	file     string
 	format   subtreeFileFlags
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
+	"github.com/kvorum/kvorum/internal/ops/moment"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -30,7 +31,7 @@ const duTimeout = time.Minute
 type duCommand struct {
 	keys            kvtext.Range
 	separator, sort string
-	since           momentFlag
+	since           moment.Flag
 	depth           uint32
 	all             bool
 	req             keyspb.SizesRequest
@@ -39,7 +40,7 @@ type duCommand struct {
 
 // NewDuCommand returns "kvorum du".
 func NewDuCommand() *cobra.Command {
-	c := &duCommand{since: momentFlag{text: "1h"}}
+	c := &duCommand{since: moment.Flag{Text: "1h"}}
 	simple := &cmdutil.Simple{Do: c.run}
 	cmd := simple.Command("du [PREFIX]",
 		"Show the size, history and growth of keys by prefix",
@@ -109,7 +110,7 @@ func (c *duCommand) parse(_ *cobra.Command, args []string) error {
 	if separator == "" {
 		return usage.Errorf("--separator is empty: specify a text such as / or :")
 	}
-	if err := c.since.Set(c.since.text); err != nil { // it may be the default
+	if err := c.since.Set(c.since.Text); err != nil { // it may be the default
 		return err
 	}
 	c.req.Prefix = []byte(prefix)
@@ -218,12 +219,12 @@ func (c *duCommand) notes(resp *keyspb.SizesResponse, connectFlags []string) []s
 	switch {
 	case resp.Shortened && resp.Since.UnixMillis != 0:
 		since += fmt.Sprintf(" (%s), not from --since %s:\nthe earlier history has been compacted",
-			sinceTime(resp), c.since.text)
+			sinceTime(resp), c.since.Text)
 	case resp.Shortened:
 		since += fmt.Sprintf(", not from --since %s:\nthe earlier history has been compacted or "+
-			"has no times", c.since.text)
+			"has no times", c.since.Text)
 	case !c.since.Time.IsZero():
-		since += fmt.Sprintf(" (--since %s)", c.since.text)
+		since += fmt.Sprintf(" (--since %s)", c.since.Text)
 	}
 	notes := []string{since + "."}
 	total := resp.Rows[0]

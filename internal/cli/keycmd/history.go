@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
+	"github.com/kvorum/kvorum/internal/ops/moment"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -29,7 +30,7 @@ type historyCommand struct {
 	output        terminal.OutputFlag
 	keys          kvtext.Range
 	limit, before int64
-	since, until  momentFlag
+	since, until  moment.Flag
 	stale         bool
 }
 

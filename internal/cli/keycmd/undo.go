@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
+	"github.com/kvorum/kvorum/internal/ops/moment"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
@@ -24,7 +25,7 @@ const maxNamedKeys = 10
 type undoCommand struct {
 	change      *subtreeChange
 	options     subtree.UndoOptions
-	to          momentFlag
+	to          moment.Flag
 	all, prefix bool
 }
 

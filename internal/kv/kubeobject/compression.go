@@ -58,6 +58,15 @@ func isCompressed(value []byte) bool {
 	return len(value) >= headerBytes && bytes.HasPrefix(value, []byte(compressedPrefix))
 }
 
+// Decompress returns the object in a decrypted value, whether or not that is compressed. It returns
+// nil if the compression is malformed or unknown.
+func Decompress(value []byte) []byte {
+	if !isCompressed(value) {
+		return value
+	}
+	return decompress(value)
+}
+
 // decompress returns the object in a frame for which isCompressed is true, or nil if the frame is
 // malformed. It ignores the checksum, which would not stop a forgery.
 func decompress(frame []byte) []byte {

@@ -25,7 +25,7 @@ func (s Source) Export(
 	var entries []Entry
 	var sizeBytes int64
 	add := func(key []byte, kv *mvccpb.KeyValue) error {
-		entries = append(entries, Entry{string(key), at.retain(kv.Value)})
+		entries = append(entries, Entry{string(key), retain(at, kv.Value)})
 		sizeBytes += sizeOf(kv)
 		return s.checkSize(sizeBytes, prefix)
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/client/keyspb"
+	"github.com/kvorum/kvorum/internal/ops/moment"
 )
 
 // ErrNoPast is returned, wrapped, by a member that has only etcd's API for the past.
@@ -28,39 +28,15 @@ type Past interface {
 	Changes(context.Context, *keyspb.ChangesRequest, func(*keyspb.ChangesResponse) error) error
 }
 
-// Moment is a revision or a time. The zero value is the present.
-type Moment struct {
-	Revision int64
-	Time     time.Time
-	// IsRelative is set if Time was computed from the local clock, which may be wrong. Only its
-	// distance from now counts.
-	IsRelative bool
-}
-
-// IsZero reports whether m is the present.
-func (m Moment) IsZero() bool { return m.Revision == 0 && m.Time.IsZero() }
+// Moment is a revision or a time.
+type Moment = moment.Moment
 
 // retain returns a value that scan has read at m in a form that outlasts the visit.
-func (m Moment) retain(value []byte) []byte {
+func retain(m Moment, value []byte) []byte {
 	if m.IsZero() {
 		return value
 	}
 	return bytes.Clone(value)
-}
-
-// Message returns m in the form of the API, or nil for the present.
-func (m Moment) Message() *keyspb.Moment {
-	switch {
-	case m.IsZero():
-		return nil
-	case m.Time.IsZero():
-		return &keyspb.Moment{Revision: m.Revision}
-	}
-	message := &keyspb.Moment{UnixMillis: max(m.Time.UnixMilli(), 1)} // 0 would mean no time
-	if m.IsRelative {
-		message.AgeMillis = max(time.Since(m.Time).Milliseconds(), 1)
-	}
-	return message
 }
 
 // RangeAt passes the responses for a range at a past moment to visit, which must copy the values

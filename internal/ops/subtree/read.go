@@ -73,7 +73,7 @@ func (s Source) read(
 ) (kvs []*mvccpb.KeyValue, revision int64, err error) {
 	var sizeBytes int64
 	revision, err = s.scan(ctx, prefix, at, func(kv *mvccpb.KeyValue) error {
-		kv.Value = at.retain(kv.Value)
+		kv.Value = retain(at, kv.Value)
 		kvs = append(kvs, kv)
 		sizeBytes += sizeOf(kv)
 		return s.checkSize(sizeBytes, prefix)

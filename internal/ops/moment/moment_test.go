@@ -1,4 +1,4 @@
-package keycmd
+package moment
 
 import (
 	"fmt"
@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestParseMoment(t *testing.T) {
+func TestParse(t *testing.T) {
 	now := time.Date(2026, 12, 20, 2, 0, 0, 0, time.FixedZone("CET", 3600))
 	for text, want := range map[string]string{
 		"7": "revision 7", "90m": "20 00:30", "-90m": "20 00:30", "2d ago": "18 02:00",
@@ -17,7 +17,7 @@ func TestParseMoment(t *testing.T) {
 		"02:01":            "later than now", "2026-12-21": "in the future",
 		"0": "expected a revision", "": "expected a revision", "soon": "expected a revision",
 	} {
-		m, err := parseMoment(text, now)
+		m, err := Parse(text, now)
 		got := fmt.Sprintf("revision %d, %s, %v", m.Revision,
 			m.Time.In(now.Location()).Format("02 15:04"), err)
 		if !strings.Contains(got, want) {
