@@ -1,0 +1,149 @@
+package source
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/internal/ops/moment"
+)
+
+const (
+	// The sizes of a page. An object has at most 1.5 MiB, and a response at most 2 GiB.
+	pageValues = 500
+	pageKeys   = 20_000
+	// progressInterval is how often a watch checks whether it has reached the end of the history.
+	progressInterval = 20 * time.Millisecond
+)
+
+// etcd reads through etcd's API, which reaches back to the last compaction.
+type etcd struct {
+	client *client.Client
+	prefix string
+}
+
+func (e *etcd) Close() error { return e.client.Close() }
+
+func (e *etcd) Revision(ctx context.Context, at moment.Moment) (int64, error) {
+	if !at.Time.IsZero() {
+		return 0, errNoTimes
+	}
+	resp, err := e.client.Range(ctx, &pb.RangeRequest{Key: []byte(e.prefix), CountOnly: true})
+	if err != nil {
+		return 0, err
+	}
+	return atMost(at.Revision, resp.Header.Revision)
+}
+
+// atMost returns a requested revision, or the latest one for 0.
+func atMost(requested, latest int64) (int64, error) {
+	if requested > latest {
+		return 0, fmt.Errorf("revision %d is later than the latest one, %d", requested, latest)
+	}
+	return cmp.Or(requested, latest), nil
+}
+
+func (e *etcd) Read(
+	ctx context.Context, revision int64, ranges []Range, want func(string) bool,
+	visit func(string, []byte),
+) error {
+	err := readSelected(ranges, want, visit,
+		func(req *pb.RangeRequest, each func(*mvccpb.KeyValue)) error {
+			req.Revision, req.Limit = revision, pageValues
+			if req.KeysOnly {
+				req.Limit = pageKeys
+			}
+			for {
+				resp, err := e.client.Range(ctx, req)
+				if err != nil {
+					return err
+				}
+				for _, kv := range resp.Kvs {
+					each(kv)
+				}
+				if !resp.More {
+					return nil
+				}
+				req.Key = []byte(Key(string(resp.Kvs[len(resp.Kvs)-1].Key)).End)
+			}
+		})
+	if errors.Is(err, rpctypes.ErrGRPCCompacted) {
+		return fmt.Errorf("etcd has compacted revision %d: specify an older --snapshot", revision)
+	}
+	return err
+}
+
+func (e *etcd) Changes(
+	ctx context.Context, ranges []Range, since moment.Moment, until int64, visit func(Change),
+) (gaps []string, err error) {
+	first := max(since.Revision, 1) // without times, a duration selects all that etcd has
+	for _, r := range ranges {
+		err := e.watch(ctx, r, first, until, visit)
+		if compacted, ok := errors.AsType[*client.CompactedError](err); ok && gaps == nil {
+			gaps = []string{describeGap(0, compacted.Revision, "etcd has compacted them")}
+			first = compacted.Revision + 1 // the change at that revision has lost its previous value
+			err = e.watch(ctx, r, first, until, visit)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return gaps, nil
+}
+
+var errOvertaken = errors.New("etcd compacted its history during the read: run the command again")
+
+// watch lists the changes of the revisions from first to last. It returns a CompactedError only if
+// it has not listed any.
+func (e *etcd) watch(ctx context.Context, r Range, first, last int64, visit func(Change)) error {
+	if first > last {
+		return nil
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	errDone, hasBegun := errors.New("done"), false
+	err := e.client.Watch(ctx, client.Watch{
+		Request: &pb.WatchCreateRequest{
+			Key: []byte(r.Start), RangeEnd: []byte(r.End), StartRevision: first, PrevKv: true,
+		},
+		AskProgress: progressInterval,
+		Lost:        func(err error, _ int64) { cancel(err) },
+		Progress: func(resp *pb.WatchResponse) error {
+			if resp.Header.Revision >= last {
+				return errDone
+			}
+			return nil
+		},
+		Tell: func(resp *pb.WatchResponse) error {
+			for _, event := range resp.Events {
+				if event.Kv.ModRevision > last {
+					return errDone
+				}
+				if event.PrevKv == nil && event.Kv.Version != 1 {
+					return errOvertaken // the change would look like a creation
+				}
+				hasBegun = true
+				visit(Change{
+					Key: string(event.Kv.Key), Revision: event.Kv.ModRevision,
+					Previous: event.PrevKv.GetValue(), Value: event.Kv.Value,
+				})
+			}
+			return nil
+		},
+	})
+	_, isCompacted := errors.AsType[*client.CompactedError](err)
+	switch {
+	case errors.Is(err, errDone):
+		return nil
+	case isCompacted && hasBegun:
+		return errOvertaken
+	}
+	return cmp.Or(context.Cause(ctx), err)
+}

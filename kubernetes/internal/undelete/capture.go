@@ -1,0 +1,186 @@
+package undelete
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/kvorum/kvorum/internal/ops/moment"
+	"github.com/kvorum/kvorum/internal/util/textutil"
+	"github.com/kvorum/kvorum/kubernetes/internal/history"
+	"github.com/kvorum/kvorum/kubernetes/internal/stored"
+)
+
+// ErrNotDeleted is returned, wrapped, if the history has no deletion of an object.
+var ErrNotDeleted = errors.New("found no deletion")
+
+// earlierPeriod is how long before the deletion of a namespace other deletions are reported.
+const earlierPeriod = 5 * time.Minute
+
+// Capture holds all that the undelete of one object needs from the history. It is saved as JSON.
+type Capture struct {
+	Root stored.Ref `json:"root"`
+	// Revision is the revision of the values.
+	Revision int64 `json:"revision"`
+	// Moment tells the user why that revision was chosen.
+	Moment string `json:"moment"`
+	// Notes are the user's hints for choosing another.
+	Notes []string `json:"notes,omitempty"`
+	// Values has the stored values by their keys. Encrypted ones stay encrypted.
+	Values map[string][]byte `json:"values"`
+}
+
+// Locate returns a capture without values. If at is zero, it finds the last revision before the
+// deletion of root. liveUID is that of the object that has root's name now, if there is one.
+func Locate(
+	ctx context.Context, r *history.Reader, root stored.Ref, at moment.Moment, liveUID types.UID,
+) (*Capture, error) {
+	revision, err := r.Source.Revision(ctx, at)
+	if err != nil {
+		return nil, err
+	}
+	o, err := r.Object(ctx, revision, root)
+	if err != nil {
+		return nil, err
+	}
+	isIntact := o != nil && !stored.IsTerminating(o)
+	c := &Capture{Root: root, Revision: revision}
+	switch {
+	case !at.IsZero() && !isIntact:
+		return nil, fmt.Errorf("%v did not exist at revision %d, or was already being deleted: omit "+
+			"--at, or choose a moment with \"kubectl kvorum history\"", root, revision)
+	case !at.IsZero():
+		c.Moment = "as requested"
+		return c, nil
+	case isIntact && o.GetUID() != liveUID:
+		c.Moment = "the latest one in the source" // a snapshot from before the deletion
+		return c, nil
+	}
+	// A deletion can take many writes, and the values are intact only before the first.
+	events, gaps, err := r.Search(ctx, history.Query{
+		Selection: history.Selection{root},
+		Keep:      (*history.Event).BeginsDeletion,
+	}, moment.Moment{}, history.Ago(24*time.Hour), history.Beginning)
+	if err != nil {
+		return nil, err
+	}
+	if len(events) == 0 {
+		return nil, fmt.Errorf("%w of %v%s", ErrNotDeleted, root, parenthesize(gaps))
+	}
+	deletion := events[len(events)-1]
+	c.Revision, c.Moment = deletion.Revision-1, "just before its deletion"
+	if !deletion.Time.IsZero() {
+		c.Moment += " at " + deletion.Time.Local().Format(time.RFC3339)
+	}
+	if len(events) > 1 {
+		c.Notes = append(c.Notes, fmt.Sprintf("It was also deleted earlier. To restore what it had "+
+			"then, add --at=%d.", events[len(events)-2].Revision-1))
+	}
+	if root.Resource == stored.Namespaces {
+		err = c.noteEarlierDeletions(ctx, r, deletion.Time)
+	}
+	return c, err
+}
+
+func parenthesize(gaps []string) string {
+	if len(gaps) == 0 {
+		return ""
+	}
+	return " (" + strings.Join(gaps, "; ") + ")"
+}
+
+// noteEarlierDeletions covers "kubectl delete -f", which may delete some objects before their
+// namespace. Only the user knows whether those deletions were part of the accident.
+func (c *Capture) noteEarlierDeletions(ctx context.Context, r *history.Reader, at time.Time) error {
+	q := history.Query{Selection: history.Selection{{Namespace: c.Root.Name}}, Until: c.Revision}
+	if !at.IsZero() {
+		q.Since = moment.Moment{Time: at.Add(-earlierPeriod)}
+	}
+	deletions, _, err := r.Deletions(ctx, q)
+	deletions = slices.DeleteFunc(deletions, func(d *history.Deletion) bool {
+		return d.Ref == c.Root
+	})
+	if len(deletions) > 0 {
+		c.Notes = append(c.Notes, fmt.Sprintf("Not included: %s deleted shortly before the "+
+			"namespace, beginning with %s. For the state before that, add --at=%d.",
+			textutil.Pluralize(len(deletions), "object"), deletions[0].Ref.Argument(),
+			deletions[0].Revision-1))
+	}
+	return err
+}
+
+// Fill reads the values of the root and of all that its deletion has deleted.
+func (c *Capture) Fill(ctx context.Context, r *history.Reader) error {
+	values, err := r.Values(ctx, c.Revision, history.Selection{c.Root})
+	if err != nil {
+		return err
+	}
+	known := newContents()
+	known.decode(ctx, r.Codec, values)
+	// Each object that joins can have dependents in a further namespace.
+	var searched scope
+	for {
+		next := scopeOf(known.dependentsOf(c.Root))
+		if next.equals(searched) {
+			break
+		}
+		more, err := r.ValuesWhere(ctx, c.Revision, func(ref stored.Ref) bool {
+			return next.contains(ref) && !searched.contains(ref)
+		})
+		if err != nil {
+			return err
+		}
+		known.decode(ctx, r.Codec, more)
+		maps.Copy(values, more)
+		searched = next
+	}
+	c.Values = map[string][]byte{}
+	members := known.dependentsOf(c.Root)
+	for ref, value := range values {
+		if members[ref] || known.unreadable[ref] != nil {
+			c.Values[r.Codec.Layout.Key(ref)] = value
+		}
+	}
+	return nil
+}
+
+// scope is where the dependents of some objects can be.
+type scope struct {
+	isEverything bool
+	// containers has Namespaces and CRDs. With isClusterWide, all cluster-scoped objects are added.
+	containers    map[stored.Ref]bool
+	isClusterWide bool
+}
+
+func scopeOf(owners map[stored.Ref]bool) scope {
+	s := scope{containers: map[stored.Ref]bool{}}
+	for ref := range owners {
+		switch {
+		case ref.IsContainer():
+			// A Namespace could own an object in another one. That is too rare to read the whole
+			// cluster for.
+			s.containers[ref], s.isClusterWide = true, true
+		case ref.Namespace != "":
+			s.containers[stored.NamespaceRef(ref.Namespace)] = true
+		default:
+			return scope{isEverything: true}
+		}
+	}
+	return s
+}
+
+func (s scope) contains(ref stored.Ref) bool {
+	return s.isEverything || (s.isClusterWide && ref.Namespace == "") ||
+		slices.ContainsFunc(ref.Containers(), func(c stored.Ref) bool { return s.containers[c] })
+}
+
+func (s scope) equals(other scope) bool {
+	return s.isEverything == other.isEverything && s.isClusterWide == other.isClusterWide &&
+		maps.Equal(s.containers, other.containers)
+}
