@@ -86,7 +86,7 @@ func printDiff(
 		if o != nil {
 			objects[i] = fields.Intent(o)
 			// It repeats the other changes on one long line.
-			unstructured.RemoveNestedField(objects[i], "metadata", "annotations", fields.LastApplied)
+			fields.RemoveAnnotations(objects[i], fields.LastApplied)
 		}
 	}
 	if !showSecrets {

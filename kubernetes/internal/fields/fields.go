@@ -65,6 +65,17 @@ func Intent(object map[string]any) map[string]any {
 	return out
 }
 
+// RemoveAnnotations also removes a map that becomes empty, as the API server would.
+func RemoveAnnotations(object map[string]any, names ...string) {
+	annotations, _ := Lookup(object, Path{"metadata", "annotations"}).(map[string]any)
+	for _, name := range names {
+		delete(annotations, name)
+	}
+	if len(annotations) == 0 {
+		unstructured.RemoveNestedField(object, "metadata", "annotations")
+	}
+}
+
 // Changed returns the paths at which two objects differ, in order.
 func Changed(a, b map[string]any) (paths []Path) {
 	compare(nil, a, b, func(p Path, _ any) { paths = append(paths, p) })

@@ -73,7 +73,8 @@ func newEvent(ctx context.Context, codec *stored.Codec, ref stored.Ref, c source
 	default:
 		e.Fields = fields.Changed(fields.Intent(e.Before.Object), fields.Intent(e.After.Object))
 		author := e.setAuthor()
-		if len(e.Fields) == 0 && (!e.HasUnknownFields() || author.Subresource == "status") {
+		// A status update can also store defaults.
+		if author.Subresource == "status" || (len(e.Fields) == 0 && !e.HasUnknownFields()) {
 			e.Type = StatusUpdated
 		}
 	}

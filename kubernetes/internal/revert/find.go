@@ -57,28 +57,40 @@ func LastApply(
 func Since(
 	ctx context.Context, r *history.Reader, s history.Selection, revision int64,
 ) (events []*history.Event, gaps []string, err error) {
-	return r.Events(ctx, history.Query{
-		Selection: s, Since: moment.Moment{Revision: revision + 1},
-		Keep: func(e *history.Event) bool { return isUsers(e, s) },
+	// An object can be an orphan at first, as during an undelete.
+	derived := map[stored.Ref]bool{}
+	keep := func(e *history.Event) bool {
+		derived[e.Ref] = derived[e.Ref] || isDerived(e, s)
+		return isUsers(e, s)
+	}
+	events, gaps, err = r.Events(ctx, history.Query{
+		Selection: s, Since: moment.Moment{Revision: revision + 1}, Keep: keep,
 	})
+	return slices.DeleteFunc(events, func(e *history.Event) bool { return derived[e.Ref] }), gaps, err
+}
+
+// isDerived reports whether a controller owns an object that the user has not named.
+func isDerived(e *history.Event, s history.Selection) bool {
+	if e.Err != nil || s[s.Index(e.Ref)].Name != "" {
+		return false
+	}
+	return e.Object().IsRebuilt() || metav1.GetControllerOf(e.Object()) != nil
 }
 
 // isUsers reports whether a change may be a user's, and not a controller's reaction to one.
 func isUsers(e *history.Event, s history.Selection) bool {
-	isNamed := s[s.Index(e.Ref)].Name != ""
 	if e.Err != nil {
 		return true // it cannot be ruled out, so the plan must name it
 	}
-	isDerived := e.Object().IsRebuilt() || metav1.GetControllerOf(e.Object()) != nil
 	controlPlane := []string{"kube-controller-manager", "kube-scheduler", "kube-apiserver", "kubelet"}
 	if e.Type == history.StatusUpdated || slices.Contains(controlPlane, e.Manager) ||
-		(isDerived && !isNamed) {
+		isDerived(e, s) {
 		return false
 	}
 	switch e.Type {
 	case history.Created:
 		// Kubernetes' own service account has no manager.
-		return isNamed || e.Manager != ""
+		return s[s.Index(e.Ref)].Name != "" || e.Manager != ""
 	case history.Updated:
 		changed := fields.Changed(applied(&e.Before.Unstructured), applied(&e.After.Unstructured))
 		return len(changed) > 0 || e.HasUnknownFields()
@@ -91,6 +103,6 @@ func applied(o *unstructured.Unstructured) map[string]any {
 	out := fields.Intent(o.Object)
 	unstructured.RemoveNestedField(out, "metadata", "finalizers")
 	unstructured.RemoveNestedField(out, "metadata", "ownerReferences")
-	unstructured.RemoveNestedField(out, "metadata", "annotations", "deployment.kubernetes.io/revision")
+	fields.RemoveAnnotations(out, "deployment.kubernetes.io/revision")
 	return out
 }

@@ -9,10 +9,11 @@ import (
 	"strings"
 	"sync"
 
+	"k8s.io/apiextensions-apiserver/pkg/apis/apiextensions"
 	"k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/install"
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/serializer"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	cbor "k8s.io/apimachinery/pkg/runtime/serializer/cbor/direct"
 	"k8s.io/apimachinery/pkg/util/yaml"
 	"k8s.io/apiserver/pkg/server/options/encryptionconfig"
@@ -96,10 +97,10 @@ func (c *Codec) decrypt(ctx context.Context, ref Ref, data []byte) ([]byte, erro
 	return plain, nil
 }
 
-var crdDecoder = sync.OnceValue(func() runtime.Decoder {
+var crdTypes = sync.OnceValue(func() *runtime.Scheme {
 	types := runtime.NewScheme()
 	install.Install(types)
-	return serializer.NewCodecFactory(types).UniversalDecoder(apiextensionsv1.SchemeGroupVersion)
+	return types
 })
 
 // upgradeVersion converts the two kinds that can be stored in a version that is no longer served.
@@ -108,13 +109,16 @@ func (o *Object) upgradeVersion() error {
 	case "apiregistration.k8s.io/v1beta1":
 		o.SetAPIVersion("apiregistration.k8s.io/v1") // the fields are the same
 	case "apiextensions.k8s.io/v1beta1":
-		data, err := o.MarshalJSON()
-		if err != nil {
-			return err
-		}
-		crd, err := runtime.Decode(crdDecoder(), data)
-		if err != nil {
-			return fmt.Errorf("its definition is invalid: %w", err)
+		// Versions convert only to and from the internal one.
+		var crd runtime.Object = &o.Unstructured
+		for _, version := range []schema.GroupVersion{
+			apiextensions.SchemeGroupVersion, apiextensionsv1.SchemeGroupVersion,
+		} {
+			converted, err := crdTypes().ConvertToVersion(crd, version)
+			if err != nil {
+				return fmt.Errorf("its definition is invalid: %w", err)
+			}
+			crd = converted
 		}
 		return o.setContent(crd)
 	}

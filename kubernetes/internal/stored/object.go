@@ -48,6 +48,8 @@ func (o *Object) IsRebuilt() bool {
 			HasManager(o, "kube-controller-manager") // releases before 1.33 set no label
 	case "endpointslices.discovery.k8s.io":
 		return strings.HasSuffix(o.GetLabels()["endpointslice.kubernetes.io/managed-by"], ".k8s.io")
+	case "ipaddresses.networking.k8s.io":
+		return o.GetLabels()["ipaddress.kubernetes.io/managed-by"] == "ipallocator.k8s.io"
 	case "configmaps":
 		return o.Ref.Name == "kube-root-ca.crt"
 	}

@@ -195,6 +195,9 @@ func (p *Plan) findOwners(item *Item) {
 		case p.uids[ref.UID] == "":
 			item.note("returns without its owner, the %s %s, which no longer exists", ref.Kind, ref.Name)
 			continue
+		case item.live == nil && item.Ref.Resource.String() == "replicasets.apps":
+			// Its Deployment is running, perhaps with a later version. The old one must not start.
+			_ = unstructured.SetNestedField(item.desired.Object, int64(0), "spec", "replicas")
 		}
 		item.owners = append(item.owners, ref)
 	}

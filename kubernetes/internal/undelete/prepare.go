@@ -52,7 +52,7 @@ func (item *Item) prepareSecret() {
 	if o["type"] == "kubernetes.io/service-account-token" {
 		// The token names the UID of its account, and Kubernetes deletes it if that differs.
 		unstructured.RemoveNestedField(o, "data", "token")
-		removeAnnotations(o, "kubernetes.io/service-account.uid")
+		fields.RemoveAnnotations(o, "kubernetes.io/service-account.uid")
 		item.note("gets a new token, and the old one stays invalid")
 	}
 }
@@ -116,7 +116,7 @@ func volumeOf(o *stored.Object) stored.Ref {
 func (item *Item) prepareClaim(c *Contents, s *Survey) {
 	o := item.desired.Object
 	// With this annotation, a claim whose volume has another UID would count as lost.
-	removeAnnotations(o, "pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller")
+	fields.RemoveAnnotations(o, "pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller")
 	ref := volumeOf(item.original)
 	wasBound := textOf(item.original.Object, "status", "phase") == "Bound"
 	if !wasBound {
@@ -143,7 +143,7 @@ func (item *Item) prepareClaim(c *Contents, s *Survey) {
 		return
 	}
 	unstructured.RemoveNestedField(o, "spec", "volumeName")
-	removeAnnotations(o, "volume.kubernetes.io/selected-node")
+	fields.RemoveAnnotations(o, "volume.kubernetes.io/selected-node")
 }
 
 // mayBind reports whether a volume is free, or still reserved for the claim.
@@ -185,17 +185,6 @@ func (item *Item) prepareJob() {
 	for _, label := range []string{"controller-uid", "batch.kubernetes.io/controller-uid"} {
 		unstructured.RemoveNestedField(o, "metadata", "labels", label)
 		unstructured.RemoveNestedField(o, "spec", "template", "metadata", "labels", label)
-	}
-}
-
-func removeAnnotations(o map[string]any, names ...string) {
-	for _, name := range names {
-		unstructured.RemoveNestedField(o, "metadata", "annotations", name)
-	}
-	// The API server omits an empty map, which would then count as a difference.
-	left, _ := fields.Lookup(o, fields.Path{"metadata", "annotations"}).(map[string]any)
-	if len(left) == 0 {
-		unstructured.RemoveNestedField(o, "metadata", "annotations")
 	}
 }
 
