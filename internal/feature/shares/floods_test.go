@@ -453,9 +453,9 @@ func (w *world) checkFinding(m *Guard) {
 	for _, o := range m.Observe() {
 		isFlood := slices.ContainsFunc(w.floods, func(f *flood) bool {
 			r, _ := m.prefixes.Load().resourceOf(f.resource)
-			name := fmt.Sprintf("%q ", r.name())
+			name := fmt.Sprintf("%q ", r.Name())
 			if strings.Contains(o.Detail, " under ") {
-				name += fmt.Sprintf("under %q", r.etcdPrefix())
+				name += fmt.Sprintf("under %q", r.EtcdPrefix())
 			}
 			return strings.HasPrefix(o.Detail, name)
 		})

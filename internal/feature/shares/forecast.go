@@ -2,6 +2,7 @@ package shares
 
 import (
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/kubeobject"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/member/admission"
 )
@@ -21,7 +22,7 @@ func (g *Guard) Predict(f admission.Forecast) (compacts bool, err error) {
 	c := g.claimOf(puts, spacePool, costBytes)
 	for _, put := range puts {
 		// The earlier transactions can turn the resource into a flood.
-		added := f.Growth(put.resource.keyPrefix)
+		added := f.Growth(put.resource.KeyPrefix)
 		if put.write.isCreation() && g.floodsAfter(put.resource, added) {
 			c.resource, c.write, c.limit = put.resource, put.write, floodLimit
 		}
@@ -35,14 +36,14 @@ func (g *Guard) Predict(f admission.Forecast) (compacts bool, err error) {
 		return false, nil
 	case g.compactsFor(c, sizeBytes, f.HistoryBytes, quota):
 		return true, nil
-	case c.resource != (resource{}):
+	case c.resource != (kubeobject.Resource{}):
 		return false, errOverShare[spacePool]
 	}
 	return false, nil // only the quota itself limits this write
 }
 
 // floodsAfter reports whether a resource floods the database once it has grown by added.
-func (g *Guard) floodsAfter(r resource, added mvcc.Usage) bool {
+func (g *Guard) floodsAfter(r kubeobject.Resource, added mvcc.Usage) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	a := *g.accountLocked(r)

@@ -15,6 +15,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/internal/kv/kubeobject"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/admission"
@@ -126,7 +127,7 @@ func (g *Guard) ResourceOf(req proto.Message) (keyPrefix string) {
 	traffic.Walk(req, nil, func(op, _ any) {
 		if put, ok := op.(*pb.PutRequest); ok && keyPrefix == "" {
 			r, _ := known.resourceOf(string(put.Key))
-			keyPrefix = r.keyPrefix
+			keyPrefix = r.KeyPrefix
 		}
 	})
 	return keyPrefix
@@ -193,7 +194,7 @@ func (g *Guard) Reserve(ctx context.Context, req proto.Message, costBytes int64)
 		}
 		history := g.Store.HistoryBytes()
 		if !g.compactsFor(c, size, history, quota) {
-			if c.resource != (resource{}) {
+			if c.resource != (kubeobject.Resource{}) {
 				return g.reject(c)
 			}
 			g.reserved.Add(costBytes) // only the quota itself limits this write
@@ -224,7 +225,7 @@ func (g *Guard) compactsFor(c claim, sizeBytes, historyBytes, quotaBytes int64) 
 // objectPut is a put of a key that has a share.
 type objectPut struct {
 	key      string
-	resource resource
+	resource kubeobject.Resource
 	write    write
 }
 
@@ -243,7 +244,7 @@ func (g *Guard) putsOf(req proto.Message) (puts []objectPut, err error) {
 		var old mvcc.Footprint
 		old, err = g.footprintOf(key)
 		w := newWrite(req, put, old)
-		w.isHeartbeat = slices.Contains(heartbeatPaths, r.path)
+		w.isHeartbeat = slices.Contains(heartbeatPaths, r.Path)
 		puts = append(puts, objectPut{key, r, w})
 	})
 	return puts, err
@@ -251,9 +252,9 @@ func (g *Guard) putsOf(req proto.Message) (puts []objectPut, err error) {
 
 // hasOwnQuota reports whether a prefix quota replaces the share for a key. A quota of the whole
 // Kubernetes cluster does not, because it cannot tell the resources apart.
-func hasOwnQuota(quotas []store.Quota, r resource, key string) bool {
+func hasOwnQuota(quotas []store.Quota, r kubeobject.Resource, key string) bool {
 	return slices.ContainsFunc(quotas, func(q store.Quota) bool {
-		return len(q.Prefix) > len(r.etcdPrefix()) && strings.HasPrefix(key, q.Prefix)
+		return len(q.Prefix) > len(r.EtcdPrefix()) && strings.HasPrefix(key, q.Prefix)
 	})
 }
 
@@ -268,7 +269,7 @@ func (g *Guard) footprintOf(key string) (mvcc.Footprint, error) {
 
 // claim is the put that decides about a request in one pool.
 type claim struct {
-	resource  resource // zero if the request has no put with a share in the pool
+	resource  kubeobject.Resource // zero if the request has no put with a share in the pool
 	write     write
 	pool      pool
 	limit     int64
@@ -294,8 +295,8 @@ func (g *Guard) claimOf(puts []objectPut, p pool, costBytes int64) claim {
 }
 
 // accountLocked returns the account of a resource, or an empty one.
-func (g *Guard) accountLocked(r resource) *account {
-	if a := g.ledger.Accounts[r.keyPrefix]; a != nil {
+func (g *Guard) accountLocked(r kubeobject.Resource) *account {
+	if a := g.ledger.Accounts[r.KeyPrefix]; a != nil {
 		return a
 	}
 	return new(account)
@@ -314,10 +315,10 @@ func (g *Guard) countUpdates(puts []objectPut) {
 // reject records the rejection of a write, and returns its error.
 func (g *Guard) reject(c claim) error {
 	g.mu.Lock()
-	a := g.ledger.accountOf(c.resource.keyPrefix)
+	a := g.ledger.accountOf(c.resource.KeyPrefix)
 	a.rejected++
 	a.lastRejected = c
-	a.lastRejected.resource = resource{} // do not keep the whole key
+	a.lastRejected.resource = kubeobject.Resource{} // do not keep the whole key
 	isDue := time.Since(g.warnedAt) >= time.Minute
 	if isDue {
 		g.warnedAt = time.Now()
@@ -330,7 +331,7 @@ func (g *Guard) reject(c claim) error {
 		}
 		// The rejected resource may be a victim of the one that has grown.
 		g.Logger.Warn(problem+"; rejecting the writes of a Kubernetes resource",
-			"resource", c.resource.name(), "prefix", c.resource.etcdPrefix(),
+			"resource", c.resource.Name(), "prefix", c.resource.EtcdPrefix(),
 			"advice", `run "kvorum status" to find the cause`)
 	}
 	return errOverShare[c.pool]

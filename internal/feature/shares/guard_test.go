@@ -679,8 +679,8 @@ func TestLayouts(t *testing.T) {
 		"compact_rev_key": "", "/r/" + kib(1) + "/a": "", "/r/a.io/" + kib(1) + "/a": "",
 	} {
 		for _, p := range []prefixes{applied, *f.prefixes.Load()} {
-			if r, ok := p.resourceOf(key); r.name() != want || ok != (want != "") {
-				t.Errorf("%s: got %q, want %q", key, r.name(), want)
+			if r, ok := p.resourceOf(key); r.Name() != want || ok != (want != "") {
+				t.Errorf("%s: got %q, want %q", key, r.Name(), want)
 			}
 		}
 	}
@@ -744,7 +744,7 @@ func FuzzResourceOf(f *testing.F) {
 		found, isCertain := prefixOf(marker, func(string) bool { return true })
 		p, _ := prefixes(nil).with(found, isCertain)
 		r, ok := p.resourceOf(key)
-		if ok && (!strings.HasPrefix(key, r.keyPrefix) || r.etcdPrefix() != found) {
+		if ok && (!strings.HasPrefix(key, r.KeyPrefix) || r.EtcdPrefix() != found) {
 			t.Errorf("%q under %v: %+v", key, p, r)
 		}
 	})

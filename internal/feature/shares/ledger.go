@@ -92,7 +92,7 @@ type ledger struct {
 	Capacity [pools]int64 `json:"capacity"`
 	// KeptHistoryBytes is the history that the member would not discard to admit a write.
 	KeptHistoryBytes int64 `json:"keptHistory"`
-	// Accounts is indexed by resource.keyPrefix. The account of all other keys has the index "".
+	// Accounts is indexed by resource.KeyPrefix. The account of all other keys has the index "".
 	Accounts map[string]*account `json:"accounts"`
 
 	// held, growth and historyBytes are the sums of the accounts.
@@ -118,7 +118,7 @@ func (l *ledger) clone() ledger {
 // others returns the account of the keys that are not Kubernetes objects.
 func (l *ledger) others() *account { return l.Accounts[""] }
 
-// accountOf returns the account for a resource.keyPrefix, which it creates if necessary.
+// accountOf returns the account for a resource.KeyPrefix, which it creates if necessary.
 func (l *ledger) accountOf(keyPrefix string) *account {
 	if a := l.Accounts[keyPrefix]; a != nil {
 		return a
@@ -291,7 +291,7 @@ func (l *ledger) setLiveBytes(bytes int64) {
 	l.adjust(l.others(), change)
 }
 
-// setHistory replaces the estimates of the history with a sample, in which each resource.keyPrefix
+// setHistory replaces the estimates of the history with a sample, in which each resource.KeyPrefix
 // stands for bytesEach.
 func (l *ledger) setHistory(keyPrefixes []string, bytesEach int64) {
 	for _, a := range l.Accounts {

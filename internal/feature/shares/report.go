@@ -64,13 +64,13 @@ func (g *Guard) survey() *survey {
 			continue
 		}
 		s.entries = append(s.entries, surveyEntry{monitor.Resource{
-			Name: strings.ToValidUTF8(r.name(), "?"), Prefix: keyPrefix, Objects: max(a.Objects, 0),
+			Name: strings.ToValidUTF8(r.Name(), "?"), Prefix: keyPrefix, Objects: max(a.Objects, 0),
 			Bytes: max(a.Held[spacePool], 0) + a.historyBytes, HistoryBytes: a.historyBytes,
 			GrowthBytesPerSecond: float64(a.previous.liveBytes+a.current.liveBytes) / elapsed,
 			Rejected:             a.rejected,
 			Rejecting:            a.rejected > 0 && !g.wouldFit(s, a, history),
-		}, a, r.etcdPrefix()})
-		s.namesPrefix = s.namesPrefix || r.etcdPrefix() != s.entries[0].etcdPrefix
+		}, a, r.EtcdPrefix()})
+		s.namesPrefix = s.namesPrefix || r.EtcdPrefix() != s.entries[0].etcdPrefix
 	}
 	slices.SortFunc(s.entries, func(a, b surveyEntry) int {
 		return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.Prefix, b.Prefix))

@@ -3,16 +3,9 @@ package shares
 import (
 	"maps"
 	"strings"
+
+	"github.com/kvorum/kvorum/internal/kv/kubeobject"
 )
-
-// An API server stores an object under one of these keys, where PREFIX is its --etcd-prefix:
-//
-//	PREFIX/PLURAL/[NAMESPACE/]NAME          most built-in resources
-//	PREFIX/GROUP/PLURAL/[NAMESPACE/]NAME    custom resources; a group always has a dot
-
-// maxPathBytes is the length of the longest GROUP/PLURAL that Kubernetes allows. A longer path is
-// not a resource, which limits the names in metrics and findings.
-const maxPathBytes = 253 + 1 + 63
 
 // maxPrefixes and maxPrefixBytes limit the prefixes. Keys under further ones have no share.
 const (
@@ -20,34 +13,8 @@ const (
 	maxPrefixBytes = 512
 )
 
-// legacyNames has the resources whose path is not their name.
-var legacyNames = map[string]string{
-	"minions": "nodes", "controllers": "replicationcontrollers", "ingress": "ingresses",
-	"services/specs": "services", "services/endpoints": "endpoints",
-}
-
 // heartbeatPaths has the resources through which the control plane shows that it is alive.
 var heartbeatPaths = []string{"leases", "masterleases", "peerserverleases"}
-
-// resource identifies a resource of one Kubernetes cluster.
-type resource struct {
-	keyPrefix string // such as "/registry/example.com/reports/"
-	path      string // such as "example.com/reports"
-}
-
-// name returns the name by which kubectl lists the resource.
-func (r resource) name() string {
-	if name, ok := legacyNames[r.path]; ok {
-		return name
-	}
-	if group, plural, ok := strings.Cut(r.path, "/"); ok {
-		return plural + "." + group
-	}
-	return r.path
-}
-
-// etcdPrefix returns the API server's prefix, with a trailing slash.
-func (r resource) etcdPrefix() string { return r.keyPrefix[:len(r.keyPrefix)-len(r.path)-1] }
 
 // prefixes holds the prefixes of the API servers, each with a trailing slash. It is immutable. The
 // value is set if the prefix is certain, and so also applies inside another prefix.
@@ -122,34 +89,14 @@ func (p prefixes) covering(key string) (found string) {
 			continue
 		}
 		isCertain, known := p[key[:i+1]]
-		if known && (found == "" || (isCertain && !isGroup(key[len(found):i]))) {
+		if known && (found == "" || (isCertain && !kubeobject.IsGroup(key[len(found):i]))) {
 			found = key[:i+1]
 		}
 	}
 	return found
 }
 
-// isGroup reports whether a path is one segment that can be an API group. A custom resource may
-// have the plural of a marker, which must not turn its group into a prefix.
-func isGroup(path string) bool { return strings.Contains(path, ".") && !strings.Contains(path, "/") }
-
 // resourceOf returns the resource of a key. ok is false if the key is not a Kubernetes object.
-func (p prefixes) resourceOf(key string) (_ resource, ok bool) {
-	prefix := p.covering(key)
-	path, rest, ok := strings.Cut(key[len(prefix):], "/")
-	if prefix == "" || !ok {
-		return resource{}, false
-	}
-	end := len(prefix) + len(path)
-	if path == "services" || isGroup(path) {
-		plural, _, ok := strings.Cut(rest, "/")
-		if !ok {
-			return resource{}, false
-		}
-		end += 1 + len(plural)
-	}
-	if end-len(prefix) > maxPathBytes {
-		return resource{}, false
-	}
-	return resource{keyPrefix: key[:end+1], path: key[len(prefix):end]}, true
+func (p prefixes) resourceOf(key string) (_ kubeobject.Resource, ok bool) {
+	return kubeobject.ResourceOf(p.covering(key), key)
 }

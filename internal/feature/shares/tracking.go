@@ -69,7 +69,7 @@ func (g *Guard) Resized(r mvcc.Resize) {
 	if r.Revision <= g.replayedUpTo {
 		return
 	}
-	change := g.ledger.apply(resource.keyPrefix, r)
+	change := g.ledger.apply(resource.KeyPrefix, r)
 	g.leasedBytes.Store(g.ledger.held[memoryPool])
 	if g.scan != nil && r.Key < g.scan.nextKey {
 		g.scan.add(resource, change)
@@ -172,7 +172,7 @@ func (g *Guard) sampleHistory() error {
 	known := *g.prefixes.Load()
 	for i, key := range keys {
 		r, _ := known.resourceOf(key)
-		keys[i] = r.keyPrefix
+		keys[i] = r.KeyPrefix
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -185,13 +185,13 @@ func (g *Guard) sampleHistory() error {
 // scan has passed. It misses only a change in a page that has been listed but not counted yet.
 type scan struct {
 	nextKey string
-	tallies map[string]tally // by resource.keyPrefix
+	tallies map[string]tally // by resource.KeyPrefix
 }
 
-func (s *scan) add(r resource, t tally) {
-	sum, known := s.tallies[r.keyPrefix]
-	if r.keyPrefix != "" && (known || len(s.tallies) < maxResources) {
-		s.tallies[r.keyPrefix] = sum.plus(t)
+func (s *scan) add(r kubeobject.Resource, t tally) {
+	sum, known := s.tallies[r.KeyPrefix]
+	if r.KeyPrefix != "" && (known || len(s.tallies) < maxResources) {
+		s.tallies[r.KeyPrefix] = sum.plus(t)
 	}
 }
 
