@@ -96,7 +96,7 @@ func (c *delCommand) run(cmd *cobra.Command, args []string) error {
 	if (all || c.keys.Prefix) && resp.Deleted > 0 && !c.compact {
 		revision := resp.Header.Revision
 		printUndo(cmd, &c.connect, kv.source(cmd.Context()), writes{
-			prefixes: []string{key}, before: revision - 1,
+			prefixes: []string{key}, before: revision - 1, hasOneKeyEach: resp.Deleted == 1,
 			revisions: subtree.Revisions{{First: revision, Last: revision}},
 		})
 	}

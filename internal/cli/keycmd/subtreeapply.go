@@ -35,7 +35,7 @@ func (c *subtreeChange) apply(cmd *cobra.Command, p *preparedChange) error {
 	w := writes{
 		prefixes: p.Prefixes, selectsKeys: p.SelectsKeys, revisions: a.Revisions,
 		before: p.Revision, hasLeases: slices.ContainsFunc(p.Changes, subtree.Change.HasLease),
-		failed: err != nil, unknown: isUnknown,
+		failed: err != nil, unknown: isUnknown, hasOneKeyEach: a.Applied == a.Transactions,
 	}
 	if c.isResumed { // the printed undo covers the earlier runs too
 		w.revisions, w.hasLeases = c.saved.Revisions, c.saved.HasLeases

@@ -18,6 +18,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/keyspb"
+	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
@@ -77,6 +78,9 @@ func newSubtreeClient(timeout time.Duration, errOut io.Writer) subtreeClient {
 func (c subtreeClient) source(ctx context.Context) subtree.Source {
 	return subtree.Source{
 		KV: c, Streamer: c, Accounts: c, Past: c, Leases: c, MaxBytes: maxSubtreeBytes,
+		Limits: subtree.Limits{
+			TxnOps: command.DefaultMaxTxnOps, RequestBytes: command.DefaultMaxRequestBytes,
+		},
 		Progress: func(done, total int64) { c.progress.Show("%d of %d keys read", done, total) },
 		ArchiveProgress: func(doneBytes, totalBytes int64) {
 			c.progress.Show("reading the archive: %s of at most %s", terminal.Size(doneBytes),

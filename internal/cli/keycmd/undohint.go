@@ -23,6 +23,8 @@ type writes struct {
 	// before is a revision that precedes all of them.
 	before    int64
 	hasLeases bool
+	// hasOneKeyEach is set if no revision has changed several keys.
+	hasOneKeyEach bool
 	// failed is set if the command has failed, and unknown if it may have written more.
 	failed, unknown bool
 	// isCompacted is set if the cluster no longer has the revision before.
@@ -48,6 +50,13 @@ func printUndo(
 	canRevert := !w.unknown && (w.failed || source.CanRevert(ctx, o.Prefixes[0], w.before))
 	if canRevert && !w.failed {
 		o.Revert = source.Shorten(ctx, o.Prefixes, o.Revert)
+	}
+	// The history cannot tell such changes of Kubernetes objects from those of an API server.
+	if canRevert && !w.failed && w.hasOneKeyEach {
+		source.Progress = nil
+		if _, err := source.PlanUndo(ctx, o); printKubernetesAdvice(out, connect, o, err) {
+			return nil
+		}
 	}
 	if w.isCompacted {
 		fmt.Fprintln(out, "The history before this change has been compacted, so an undo may need "+

@@ -32,9 +32,10 @@ type Applier struct {
 	// Progress, if set, is called after each batch.
 	Progress func(applied int)
 
-	// Applied is the number of changes that are known to be applied, in these Revisions.
-	Applied   int
-	Revisions Revisions
+	// Applied is the number of changes that are known to be applied, in this many Transactions and
+	// in these Revisions.
+	Applied, Transactions int
+	Revisions             Revisions
 	// Dropped lists the changes that SkipConflicts has left out.
 	Dropped
 	// WriteFailed is set if the error of Apply is that of a transaction that writes. Only then can
@@ -112,6 +113,7 @@ func (a *Applier) applyBatch(ctx context.Context, b Batch) (revision int64, err 
 		case resp.GetSucceeded():
 			revision = resp.Header.GetRevision()
 			a.Applied += len(b)
+			a.Transactions++
 			a.Revisions.Add(revision, revision)
 			return revision, nil
 		case !a.SkipConflicts:

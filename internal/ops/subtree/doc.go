@@ -14,5 +14,7 @@
 // A plan is atomic only if it fits in one transaction. After an interruption, SavedPlan.Remaining
 // yields the rest of it, and needs no history.
 //
+// An undo never takes back the writes of a Kubernetes API server; see kubernetes.go.
+//
 // DeleteRange has no plan. It removes the keys that a load test has written.
 package subtree

@@ -137,7 +137,7 @@ func (s Source) PlanImport(ctx context.Context, f File, prune bool) (*Plan, erro
 	slices.SortFunc(p.Changes, func(a, b Change) int { return strings.Compare(a.Key, b.Key) })
 	p.Warning = importWarning(f, p)
 	p.NeedsConfirmation = p.Warning != ""
-	return p, nil
+	return p, s.warnOfObjects(ctx, p)
 }
 
 // commonParent returns the longest prefix of two keys that ends with a slash, or "".
@@ -262,7 +262,7 @@ func (s Source) PlanCopy(ctx context.Context, o CopyOptions) (*Plan, error) {
 			textutil.Pluralize(len(conflicts), "key"), conflicts[0].Key)
 	}
 	p.NeedsConfirmation = p.Warning != "" && (o.Rename || len(conflicts) > 0)
-	return p, nil
+	return p, s.warnOfObjects(ctx, p)
 }
 
 func (o CopyOptions) destination(source *mvccpb.KeyValue) string {

@@ -115,6 +115,11 @@ func (r remaining) filter(
 	if err != nil {
 		return nil, err
 	}
+	if r.saved.Operation == "undo" && !r.saved.IsCheckedForKubernetes {
+		if err := r.source.rejectObjects(ctx, rest); err != nil {
+			return nil, err
+		}
+	}
 	// A change after the plan's own write is no conflict.
 	r.saved.skip(slices.DeleteFunc(dropped.Skipped, func(k Skipped) bool { return wasDone[k.Key] }))
 	isUnrecorded := func(key string) bool { return !wasDone[key] }
@@ -152,7 +157,8 @@ func (s *SavedPlan) Load(ctx context.Context, source Source) (*Plan, error) {
 
 // IncludeSkipped adds to the result of Load the changes of the keys that other clients have changed
 // since. The plan may be the only copy of their values. It does not apply to a rename, whose values
-// are outdated once the source key has changed.
+// are outdated once the source key has changed. It returns a *KubernetesError for a Kubernetes
+// object, because the other client is then the API server.
 func (s *SavedPlan) IncludeSkipped(ctx context.Context, source Source, p *Plan) error {
 	var skipped []Change
 	var keys []string
@@ -170,15 +176,20 @@ func (s *SavedPlan) IncludeSkipped(ctx context.Context, source Source, p *Plan) 
 		return err
 	}
 	current := byKey(kvs)
+	var overwrites []Change
 	for _, c := range skipped {
 		now, planned := current[c.Key], c.result()
 		if planned != nil {
 			planned.Key = []byte(c.Key)
 		}
 		if !isSame(now, planned) {
-			p.Changes = append(p.Changes, changeBetween(now, planned))
+			overwrites = append(overwrites, changeBetween(now, planned))
 		}
 	}
+	if err := source.rejectObjects(ctx, overwrites); err != nil {
+		return err
+	}
+	p.Changes = append(p.Changes, overwrites...)
 	slices.SortFunc(p.Changes, func(a, b Change) int { return strings.Compare(a.Key, b.Key) })
 	p.Skipped = slices.DeleteFunc(p.Skipped, func(k Skipped) bool {
 		_, isIncluded := slices.BinarySearch(keys, k.Key)

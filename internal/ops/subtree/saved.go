@@ -64,6 +64,9 @@ type PlanHeader struct {
 	Limits  Limits `json:"limits"`
 	// Flags holds the flags with which a command has connected. They include no password.
 	Flags []string `json:"flags,omitempty"`
+	// IsCheckedForKubernetes is unset in the plan of an earlier build, which could take back the
+	// writes of an API server. The history that would show them may be gone by now.
+	IsCheckedForKubernetes bool `json:"checked_for_kubernetes,omitempty"`
 }
 
 // savedChange is a Change. Of the pairs that it replaces, it has only what identifies them.
@@ -137,6 +140,7 @@ type savedSeal struct {
 // CreatePlan starts a plan in an empty file. Add and then Seal must follow.
 func CreatePlan(file PlanFile, header PlanHeader) (*SavedPlan, error) {
 	header.Format, header.Saved = planFormat, time.Now().UTC().Truncate(time.Second)
+	header.IsCheckedForKubernetes = true
 	s := &SavedPlan{PlanHeader: header, file: file, skipped: make(map[string]Reason)}
 	err := s.appendLine(header)
 	s.changesOffset = s.endOffset + int64(s.buffer.Len())

@@ -66,7 +66,7 @@ type UndoOptions struct {
 	IncludeLeased bool
 }
 
-// PlanUndo plans an undo.
+// PlanUndo plans an undo. It returns a *KubernetesError for one that could damage Kubernetes.
 func (s Source) PlanUndo(ctx context.Context, o UndoOptions) (*Plan, error) {
 	var changes []Change
 	var skipped []Skipped
@@ -86,8 +86,8 @@ func (s Source) PlanUndo(ctx context.Context, o UndoOptions) (*Plan, error) {
 }
 
 // PlanUndoInParts is like PlanUndo, but passes the changes and the skipped keys to visit in parts,
-// and returns the rest of the plan. The return to a moment then needs little memory at any size.
-// The plan can still be rejected after a visit, so visit must not write keys.
+// and returns the rest of the plan. The return to a moment then holds only the keys of Kubernetes
+// objects in memory. The plan can still be rejected after a visit, so visit must not write keys.
 func (s Source) PlanUndoInParts(
 	ctx context.Context, o UndoOptions, visit func(part *Plan) error,
 ) (*Plan, error) {
@@ -97,6 +97,7 @@ func (s Source) PlanUndoInParts(
 	s.selectsKeys = o.SelectsKeys
 	u := &undoPlanner{
 		source: s, options: o, visit: visit, leases: leaseCache{},
+		finder: s.newObjectFinder(), objects: make(map[string]*objectChange),
 		plan: &Plan{Prefixes: o.disjointPrefixes(), SelectsKeys: o.SelectsKeys},
 	}
 	var err error
@@ -104,6 +105,9 @@ func (s Source) PlanUndoInParts(
 		err = u.revert(ctx)
 	} else {
 		err = u.returnToMoment(ctx)
+	}
+	if err == nil {
+		err = u.checkObjects(ctx)
 	}
 	if err != nil {
 		return nil, err
@@ -144,6 +148,10 @@ type undoPlanner struct {
 	plan      *Plan
 	partBytes int64
 	leases    leaseCache
+	finder    *objectFinder
+	// objects has the changes of Kubernetes objects in all parts, by key. Its size is objectBytes.
+	objects     map[string]*objectChange
+	objectBytes int64
 }
 
 // returnToMoment plans to restore each key that differs from its state at the moment.
@@ -219,6 +227,9 @@ func (u *undoPlanner) restore(ctx context.Context, then, now *mvccpb.KeyValue) e
 	}
 	if isExpired {
 		return u.skip(change.Key, LeaseExpired)
+	}
+	if err := u.noteObject(ctx, change); err != nil {
+		return err
 	}
 	u.plan.Changes = append(u.plan.Changes, change)
 	return u.grow(sizeOf(then) + sizeOf(now))
