@@ -10,6 +10,8 @@ type allowed struct {
 	// Revision is the member's current revision, and Compacted the oldest readable one.
 	Revision  int64 `json:"revision"`
 	Compacted int64 `json:"compacted"`
+	// HasArchive is set if the member can read compacted revisions from its archive.
+	HasArchive bool `json:"has_archive,omitempty"`
 	// Read and Write are sorted by key. Their ranges neither overlap nor touch.
 	Read  []keyRange `json:"read"`
 	Write []keyRange `json:"write"`
@@ -29,6 +31,6 @@ func (h *handler) allowed(q *query) (any, error) {
 	of := func(r access.KeyRange) keyRange { return keyRange(r) }
 	return allowed{
 		Revision: h.member.Local.Revision(), Compacted: max(h.member.Keys.CompactRevision(), 0),
-		Read: list(ranges.Read, of), Write: list(ranges.Write, of),
+		Read: list(ranges.Read, of), Write: list(ranges.Write, of), HasArchive: h.cfg.Archive != nil,
 	}, nil
 }

@@ -67,6 +67,8 @@ func (h *handler) children(q *query) (any, error) {
 type history struct {
 	Changes []change `json:"changes"`
 	More    bool     `json:"more"`
+	// Gap is why a search of the archive lacks some changes, if it does.
+	Gap string `json:"gap,omitempty"`
 }
 
 type change struct {
@@ -90,8 +92,12 @@ func changeOf(c mvcc.KeyChange) change {
 
 func (h *handler) history(q *query) (any, error) {
 	before, limit := q.number("before", 0, 0), q.limit(maxChanges, maxChanges)
+	since := h.since(q)
 	if q.err != nil {
 		return nil, nil
+	}
+	if since != nil {
+		return h.archivedHistory(q, since, before, limit)
 	}
 	changes, more, err := h.member.Keys.ChangesOf(q.r.Context(), q.text("key"), before, limit,
 		q.stale())

@@ -2,6 +2,7 @@ package console
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"time"
 
@@ -30,6 +31,8 @@ type changeSets struct {
 	// More is set if there are older changes.
 	More      bool  `json:"more"`
 	Compacted int64 `json:"compacted"`
+	// Gap is as in history.
+	Gap string `json:"gap,omitempty"`
 }
 
 // changeSet is a series of changes from one connection, such as an import. No other change of the
@@ -44,11 +47,11 @@ type changeSet struct {
 	Attribution *keyspb.Attribution `json:"attribution,omitempty"`
 }
 
-// changeSets lists the latest retained changes under a prefix.
+// changeSets lists the latest changes under a prefix. With a period, it also reads the archive.
 func (h *handler) changeSets(q *query) (any, error) {
 	req := &keyspb.ChangesRequest{
 		Limit: int64(q.limit(defaultSetChanges, maxSetChanges)), Serializable: q.stale(),
-		Until: &keyspb.Moment{Revision: q.number("until", 0, 0)},
+		Since: h.since(q), Until: &keyspb.Moment{Revision: q.number("until", 0, 0)},
 	}
 	req.Key, req.RangeEnd = mvcc.PrefixRange(q.text("prefix"))
 	if q.err != nil {
@@ -61,6 +64,7 @@ func (h *handler) changeSets(q *query) (any, error) {
 		}
 		out.Partial, out.Compacted = resp.More && !out.More, resp.CompactRevision
 		out.More = out.More || resp.More
+		out.Gap = cmp.Or(resp.Gap.GetReason(), out.Gap)
 		return nil
 	})
 	slices.Reverse(out.Sets)

@@ -20,6 +20,8 @@ type deletedKeys struct {
 	Count int          `json:"count"`
 	// Next is the cursor at which to continue, if the scan was incomplete.
 	Next []byte `json:"next,omitempty"`
+	// Gap is as in history.
+	Gap string `json:"gap,omitempty"`
 }
 
 type deletedKey struct {
@@ -30,12 +32,16 @@ type deletedKey struct {
 // deleted finds the most recently deleted keys among those that the caller may read.
 func (h *handler) deleted(q *query) (any, error) {
 	ctx, limit, from := q.r.Context(), q.limit(defaultDeleted, maxDeleted), q.text("from")
+	since := h.since(q)
 	if q.err != nil {
 		return nil, nil
 	}
 	ranges, err := h.readable(ctx, q.text("prefix"))
 	if err != nil {
 		return nil, err
+	}
+	if since != nil {
+		return h.archivedDeleted(q, since, ranges, limit)
 	}
 	var out deletedKeys
 	var newest []mvcc.DeletedKey

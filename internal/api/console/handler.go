@@ -111,6 +111,7 @@ func New(m *Member, cfg Config) http.Handler {
 	mux.Handle(childrenPath, jsonHandler(h.children))
 	mux.Handle(searchPath, jsonHandler(h.search))
 	mux.Handle(historyPath, jsonHandler(h.history))
+	mux.Handle(versionPath, jsonHandler(h.version))
 	mux.Handle(topPath, jsonHandler(h.top))
 	mux.Handle(allowedPath, jsonHandler(h.allowed))
 	mux.Handle(undoCheckPath, jsonHandler(h.undoCheck))

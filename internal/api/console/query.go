@@ -82,6 +82,8 @@ func jsonHandler(serve func(*query) (any, error)) http.Handler {
 			fail(w, http.StatusBadRequest, "bad_request", q.err.Error())
 		case errors.Is(err, keys.ErrNoHistory):
 			fail(w, http.StatusGone, "no_history", err.Error())
+		case errors.Is(err, keys.ErrArchiveRead):
+			fail(w, http.StatusServiceUnavailable, "unreadable", err.Error())
 		case err != nil:
 			rest.Fail(w, err)
 		default:

@@ -167,6 +167,7 @@ type plan struct {
 	Deleted      int               `json:"deleted"`
 	Unchanged    int               `json:"unchanged"`
 	Leased       int               `json:"omitted_leased"`
+	Warning      string            `json:"warning,omitempty"`
 	Changes      []plannedChange   `json:"changes"`
 	Transactions []planTransaction `json:"transactions"`
 }
@@ -202,7 +203,7 @@ func (h *handler) plan(r *http.Request) (any, error) {
 		Created: p.Count(subtree.Create), Updated: p.Count(subtree.Update),
 		Deleted: p.Count(subtree.Delete), Unchanged: p.Unchanged, Leased: p.Leased,
 		Changes:      list(p.Changes[:min(len(p.Changes), maxPreviewChanges)], plannedChangeOf),
-		Transactions: []planTransaction{},
+		Transactions: []planTransaction{}, Warning: p.Warning,
 	}
 	schedule, err := h.subtrees().Check(r.Context(), p)
 	if err != nil {

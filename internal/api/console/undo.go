@@ -31,6 +31,7 @@ type undoRequest struct {
 	Revert        string
 	Seen          int64
 	IncludeLeased bool `json:"include_leased"`
+	SelectsKeys   bool `json:"selects_keys"`
 	// Resume selects the rest of an unfinished undo, instead of the fields above.
 	Resume string
 	// Apply writes the changes that a preview at revision Seen has shown, or those of Resume.
@@ -52,6 +53,8 @@ type undoResult struct {
 	Changes      []plannedChange             `json:"changes"`
 	// Compacts is set if the member compacts the history to make room for the changes.
 	Compacts bool `json:"compacts,omitempty"`
+	// Warning is that of the plan.
+	Warning string `json:"warning,omitempty"`
 	// Applied is the number of changes that are known to be written, in the revisions Revert.
 	Applied int    `json:"applied"`
 	Revert  string `json:"revert,omitempty"`
@@ -61,6 +64,14 @@ type undoResult struct {
 	Unknown bool   `json:"unknown,omitempty"`
 	// Resume identifies the undo if it is unfinished.
 	Resume string `json:"resume,omitempty"`
+	// Kubernetes is set with the Error of an undo that could damage Kubernetes.
+	Kubernetes *kubernetesAdvice `json:"kubernetes,omitempty"`
+}
+
+// kubernetesAdvice has the fields of a subtree.KubernetesError.
+type kubernetesAdvice struct {
+	Commands []string `json:"commands"`
+	Direct   string   `json:"direct,omitempty"`
 }
 
 func (r *undoResult) skip(key string, reason subtree.Reason) {
@@ -107,6 +118,14 @@ func (h *handler) serveUndo(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Accel-Buffering", "no")
 	err = u.run(r.Context(), options)
+	if rejection, ok := errors.AsType[*subtree.KubernetesError](err); ok {
+		// The parts that were planned before the rejection are no preview.
+		clear(u.result.Counts)
+		u.result.Changes, u.result.Error = u.result.Changes[:0], err.Error()
+		u.result.Kubernetes = &kubernetesAdvice{rejection.Commands, rejection.Direct.String()}
+		u.writeLine(u.result)
+		return
+	}
 	if err != nil && u.out.count == 0 && u.result.Resume == "" {
 		failSubtree(w, err) // a status is still possible, and tells the page to sign in again
 		return
@@ -141,7 +160,7 @@ func (h *handler) readUndo(
 	}
 	o.Prefixes = []string{string(req.Prefix)}
 	o.To = subtree.Moment{Revision: req.Revision, Time: req.Time}
-	o.Seen, o.IncludeLeased = req.Seen, req.IncludeLeased
+	o.Seen, o.IncludeLeased, o.SelectsKeys = req.Seen, req.IncludeLeased, req.SelectsKeys
 	return req, o, nil
 }
 
@@ -184,7 +203,8 @@ func (u *undoRun) begin(ctx context.Context, o subtree.UndoOptions) error {
 	}()
 	saved, err := subtree.CreatePlan(file, subtree.PlanHeader{
 		Operation: "undo", ClusterID: cluster.ClusterId, Revision: o.Seen,
-		Prefixes: [][]byte{[]byte(o.Prefixes[0])}, Limits: u.source.Limits,
+		Prefixes: [][]byte{[]byte(o.Prefixes[0])}, SelectsKeys: o.SelectsKeys,
+		Limits: u.source.Limits,
 	})
 	if err != nil {
 		return err
@@ -202,6 +222,7 @@ func (u *undoRun) begin(ctx context.Context, o subtree.UndoOptions) error {
 		return err
 	}
 	u.result.Revision, u.result.PastRevision = plan.Revision, plan.PastRevision
+	u.result.Warning = plan.Warning
 	if err := saved.Seal(); err != nil {
 		return err
 	}

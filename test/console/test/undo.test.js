@@ -1,6 +1,6 @@
 /** Tests the time line of a prefix, and the undo from the store and from the archive. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
@@ -172,6 +172,74 @@ test('a compacted revision is restored from the archive', async () => {
   await page.getByRole('button', { name: 'Restore keys', exact: true }).click();
   await page.getByText('Changed 1 key.').waitFor();
   assert.equal(await valueOf('old/a'), 'good');
+  assert.deepEqual(errors, []);
+  await close();
+});
+
+test('the history of a Kubernetes object is decoded, also from the archive', async () => {
+  const key = '/registry/configmaps/default/s';
+  const stored = readFileSync(
+    new URL('../../../internal/kv/kubeobject/testdata/stored-configmap.bin', import.meta.url),
+  );
+  await cluster.put(key, stored);
+  await cluster.put(key, Buffer.from(stored.toString('latin1').replace('dd2f', 'aaaa'), 'latin1'));
+  await write([`del ${key}`]);
+  await cluster.post('/v3/kv/compaction', { revision: await write(['put later 1']) });
+
+  const { page, errors, close } = await viewer.open(cluster.urls[0], 'time');
+  const searchArchive = () => page.getByRole('button', { name: 'Last hour' }).click();
+  await searchArchive();
+  await page.getByRole('list', { name: 'Deleted keys' }).getByText(key).click();
+  await page.getByText('No history is available for this key.').waitFor();
+  await searchArchive();
+  const diff = page.getByLabel('Changes in this revision');
+  await diff.getByText('- kind: ConfigMap').waitFor();
+  await page.getByRole('button', { name: 'written at' }).first().click();
+  await diff.getByText(/\+ +uid: aaaa/).waitFor();
+  assert.equal(await page.getByRole('button', { name: 'Restore this value' }).count(), 0);
+
+  await page.getByRole('button', { name: 'Restore this object…' }).click();
+  const dialog = page.getByRole('dialog');
+  await dialog.getByRole('alert').getByText('would change Kubernetes objects').waitFor();
+  await dialog
+    .getByText(`kubectl kvorum undelete configmaps/s -n default --etcd-servers=${cluster.urls[0]}`)
+    .waitFor();
+  await page.keyboard.press('Escape');
+
+  await page.goto(page.url().replace(/#.*/, '#/time/f//registry/'));
+  await page.getByText('No changes are retained.').waitFor();
+  await searchArchive();
+  await page
+    .getByRole('row', { name: /1 delete/ })
+    .getByRole('button')
+    .click();
+  await dialog.getByText('kubectl kvorum undelete configmaps/s -n default').waitFor();
+  assert.equal(await valueOf(key), null);
+  assert.deepEqual(errors, []);
+  await close();
+});
+
+test('a Kubernetes object that was deleted directly in the store is restored', async () => {
+  const widget = (/** @type {string} */ name) =>
+    JSON.stringify({
+      apiVersion: 'example.com/v1',
+      kind: 'Widget',
+      metadata: { name, uid: name, creationTimestamp: '2026-01-01T00:00:00Z' },
+    });
+  const prefix = '/registry/example.com/widgets/';
+  for (const name of ['w', 'w2']) await cluster.put(prefix + name, widget(name));
+  await write([`del ${prefix} --prefix`]);
+  const { page, errors, close } = await viewer.open(cluster.urls[0], `time/k/${prefix}w`);
+  await page.getByLabel('Changes in this revision').getByText('- kind: Widget').waitFor();
+  await page.getByRole('button', { name: 'written at' }).click();
+  await page.getByRole('button', { name: 'Restore this object…' }).click();
+  await page.getByText('Stop kube-controller-manager').waitFor();
+  await page.getByRole('button', { name: 'Restore', exact: true }).click();
+  await page.getByText('Changed 1 key.').waitFor();
+  assert.deepEqual(
+    [await valueOf(`${prefix}w`), await valueOf(`${prefix}w2`)],
+    [widget('w'), null],
+  );
   assert.deepEqual(errors, []);
   await close();
 });

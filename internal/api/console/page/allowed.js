@@ -7,7 +7,14 @@ import { rangeEnd } from './keytext.js';
  * The keys from key up to but excluding end, or all keys from key on if end is '\0'.
  * @typedef {{key: string, end: string}} Range
  */
-/** @typedef {{revision: number, compacted: number, read: Range[], write: Range[]}} Allowed */
+/**
+ * @typedef {object} Allowed
+ * @property {number} revision
+ * @property {number} compacted
+ * @property {boolean} [has_archive]
+ * @property {Range[]} read
+ * @property {Range[]} write
+ */
 
 /** How long a response is cached, in milliseconds. The members enforce permissions regardless. */
 const cacheTime = 5000;
@@ -33,11 +40,14 @@ connection.addEventListener('signed', () => (pending = null));
 
 /** @returns {Promise<Allowed>} */
 async function fetchAllowed() {
-  const { revision, compacted, read, write } = await connection.read('/console/v1/allowed');
+  const { read, write, ...rest } = await connection.read('/console/v1/allowed');
   const ranges = (/** @type {{key: string, range_end: string}[]} */ all) =>
     all.map((r) => ({ key: atob(r.key), end: atob(r.range_end) }));
-  return { revision, compacted, read: ranges(read), write: ranges(write) };
+  return { ...rest, read: ranges(read), write: ranges(write) };
 }
+
+/** Whether some history has been compacted, and the member has an archive to read it from. */
+export const hasCompactedArchive = () => Boolean(allowed?.has_archive && allowed.compacted > 0);
 
 /**
  * Whether the user's roles allow writing a key, or all keys with a prefix.

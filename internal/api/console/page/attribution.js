@@ -1,5 +1,7 @@
 /** Formats who made a change, and lists recently deleted keys as <kv-deleted>. */
 import { counted, showName } from './admin.js';
+import { loadAllowed } from './allowed.js';
+import { readSince, renderArchiveSearch } from './archived.js';
 import { connection } from './connection.js';
 import { KvElement, h } from './element.js';
 import { show, toQuery } from './keytext.js';
@@ -57,13 +59,16 @@ const searchDelay = 200;
 class Deleted extends KvElement {
   quiet = false;
   #text = '';
-  /** @type {{keys: (Change & {name: string})[], count: number} | null} */ #found = null;
+  /** @type {{keys: (Change & {name: string})[], count: number, gap?: string} | null} */ #found =
+    null;
   /** @type {any} */ #error = null;
   /** Incremented on each search, so that the response to an earlier one is ignored. */
   #generation = 0;
   #timer = 0;
   #isSearching = false;
   #isOutdated = false;
+  /** The period to search in the archive, in seconds, or 0. */
+  #since = 0;
 
   /** @param {string} value */
   set text(value) {
@@ -73,6 +78,7 @@ class Deleted extends KvElement {
 
   /** @param {number} _ */
   set revision(_) {
+    if (this.#since) return; // the archive is read only on request
     // On a busy cluster, a search that restarted at each revision would never finish.
     if (this.#isSearching) this.#isOutdated = true;
     else this.#schedule();
@@ -87,22 +93,26 @@ class Deleted extends KvElement {
     const generation = ++this.#generation;
     /** @type {(Change & {name: string})[]} */ let keys = [];
     let count = 0;
+    let gap = '';
     this.#isSearching = true;
     this.#isOutdated = false;
     try {
-      await connection.known();
+      await Promise.all([connection.known(), loadAllowed()]);
       for (let from = '', more = true; more;) {
         if (generation !== this.#generation || !this.isConnected) return;
-        const response = await connection.read(
+        const response = await readSince(
           `/console/v1/deleted?text=${toQuery(this.#text)}&from=${toQuery(from)}` +
             `&limit=${maxShown}${connection.stale ? '&stale=1' : ''}`,
+          this.#since,
         );
         keys.push(...response.keys.map((/** @type {any} */ k) => ({ ...k, name: atob(k.name) })));
         keys = keys.sort((a, b) => b.revision - a.revision).slice(0, maxShown);
         count += response.count;
+        gap = response.gap ?? '';
         [from, more] = [atob(response.next ?? ''), Boolean(response.next)];
       }
-      if (generation === this.#generation) [this.#found, this.#error] = [{ keys, count }, null];
+      if (generation === this.#generation)
+        [this.#found, this.#error] = [{ keys, count, gap }, null];
     } catch (error) {
       if (generation === this.#generation) this.#error = error;
     }
@@ -113,17 +123,33 @@ class Deleted extends KvElement {
   }
 
   render() {
+    const state = { since: this.#since, isLoading: this.#isSearching, gap: this.#found?.gap };
+    const select = (/** @type {number} */ since) => {
+      this.#since = since === this.#since ? 0 : since;
+      void this.#search();
+      this.update();
+    };
+    return [!this.quiet && renderArchiveSearch(state, select), this.#renderFound()];
+  }
+
+  #renderFound() {
     const found = this.#found;
     if (this.#error) return failure(this.#error);
     if (!found?.count && this.quiet) return null;
     if (!found) return h('p', { class: 'note' }, 'Loading…');
     if (!found.count)
-      return h('p', { class: 'note' }, 'None. Deleted keys are listed until they are compacted.');
+      return h(
+        'p',
+        { class: 'note' },
+        this.#since
+          ? 'None in this period.'
+          : 'None. Deleted keys are listed until they are compacted.',
+      );
     return [
       h(
         'p',
         { class: 'note' },
-        counted(found.count, 'deleted key'),
+        counted(found.count, this.#since ? 'deletion' : 'deleted key'),
         found.count > found.keys.length ? `; the latest ${found.keys.length} are:` : ':',
       ),
       h(
@@ -132,7 +158,7 @@ class Deleted extends KvElement {
         found.keys.map((k) =>
           h(
             'li',
-            { key: k.name },
+            { key: `${k.revision} ${k.name}` },
             h(
               'a',
               { href: `#/time/k/${toQuery(k.name)}` },

@@ -36,6 +36,7 @@ import { format, formats, isBinary, possible, problemOf } from './value.js';
  * @property {string} create_revision
  * @property {string} version
  * @property {string} [lease]
+ * @property {boolean} [kubernetes] set by the History view for an object of an API server
  * @property {string | null} [yaml] the decoded Kubernetes object
  */
 /** @typedef {import('./drafts.js').Draft} Draft */
@@ -53,14 +54,13 @@ const timeEvery = 1000;
 const refreshEvery = 2000;
 
 /**
- * Reads a key at a revision, or its current value. Returns null if it does not exist.
+ * Reads the current value of a key. Returns null if it does not exist.
  * @param {string} name
- * @param {number | string} [revision]
  * @returns {Promise<Entry | null>}
  */
-export async function readKey(name, revision) {
+async function readKey(name) {
   const response = await connection.read('/v3/kv/range', {
-    body: { key: btoa(name), revision: revision || undefined, serializable: connection.stale },
+    body: { key: btoa(name), serializable: connection.stale },
   });
   return entryOf(response);
 }
@@ -149,8 +149,8 @@ function entryOf(range) {
  * Adds the decoded form of a Kubernetes object to an entry.
  * @param {Entry | null} entry
  */
-async function decode(entry) {
-  if (entry && isKubernetes(entry.value))
+export async function decode(entry) {
+  if (entry && (entry.kubernetes || isKubernetes(entry.value)))
     entry.yaml = await readKubernetes(entry.value).catch(() => null);
   return entry;
 }
@@ -161,9 +161,9 @@ async function decode(entry) {
  * @param {Entry | null} after
  * @returns {[string, string]}
  */
-const readable = (before, after) =>
-  before?.yaml && after?.yaml && before.yaml !== after.yaml
-    ? [fromText(before.yaml), fromText(after.yaml)]
+export const readable = (before, after) =>
+  (!before || before.yaml) && (!after || after.yaml) && before?.yaml !== after?.yaml
+    ? [fromText(before?.yaml ?? ''), fromText(after?.yaml ?? '')]
     : [before?.value ?? '', after?.value ?? ''];
 
 /**

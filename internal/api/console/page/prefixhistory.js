@@ -5,6 +5,7 @@
 import { Action, writeButton } from './action.js';
 import { counted, rowButton, table } from './admin.js';
 import { loadAllowed, mayWrite, renderDenied } from './allowed.js';
+import { readSince, renderArchiveSearch } from './archived.js';
 import { authorOf } from './attribution.js';
 import { reading, withArguments } from './commands.js';
 import { connection } from './connection.js';
@@ -27,7 +28,14 @@ import { restorePrefix, revertChanges } from './undo.js';
  * @property {string[]} keys the first keys, in base64
  * @property {import('./attribution.js').Attribution} [attribution]
  */
-/** @typedef {{sets: ChangeSet[], partial?: boolean, more: boolean, compacted: number}} Found */
+/**
+ * @typedef {object} Found
+ * @property {ChangeSet[]} sets
+ * @property {boolean} [partial]
+ * @property {boolean} more
+ * @property {number} compacted
+ * @property {string} [gap]
+ */
 
 const pollInterval = 1000;
 /** The most keys that a set names. */
@@ -40,7 +48,7 @@ const manyChanges = 100_000;
 class ChangeSets extends Polled {
   /** @type {Found | null} */ found = null;
   /** @type {any} */ error = null;
-  query = { prefix: '', until: 0, limit: fewChanges };
+  query = { prefix: '', since: 0, until: 0, limit: fewChanges };
   #readAt = '';
 
   constructor() {
@@ -49,13 +57,14 @@ class ChangeSets extends Polled {
 
   /** @param {Partial<ChangeSets['query']>} query */
   select(query) {
-    this.query = { prefix: this.query.prefix, until: 0, limit: fewChanges, ...query };
+    this.query = { prefix: this.query.prefix, since: 0, until: 0, limit: fewChanges, ...query };
     this.found = this.error = null;
     this.refresh();
   }
 
   async poll() {
     const { query } = this;
+    if (query.since && (this.found || this.error)) return; // the archive is read only on request
     try {
       // A compaction changes the list, but not the revision.
       const allowed = await loadAllowed();
@@ -76,9 +85,10 @@ class ChangeSets extends Polled {
  * @param {ChangeSets['query']} query
  * @returns {Promise<Found>}
  */
-const readSets = ({ prefix, until, limit }) =>
-  connection.read(
+const readSets = ({ prefix, since, until, limit }) =>
+  readSince(
     `/console/v1/change-sets?prefix=${toQuery(prefix)}&until=${until}&limit=${limit}${stale()}`,
+    since,
   );
 
 class PrefixHistory extends View {
@@ -122,8 +132,19 @@ class PrefixHistory extends View {
       failure(error),
       this.#action.render(),
       found && [this.#renderTimeLine(found.sets), this.#renderTable(found), this.#renderEnd(found)],
+      this.#renderArchiveSearch(),
       revision > 0 && command(reading(name, ` --prefix --rev ${revision}`)),
     );
+  }
+
+  #renderArchiveSearch() {
+    const { found, error, query } = this.#sets;
+    const state = { since: query.since, isLoading: !found && !error, gap: found?.gap };
+    const select = async (/** @type {number} */ since) => {
+      this.#sets.select({ since, until: (await loadAllowed())?.compacted ?? 0 });
+      this.update();
+    };
+    return renderArchiveSearch(state, select);
   }
 
   /** The address of the prefix as it was before a set. @param {ChangeSet} set */
@@ -173,7 +194,13 @@ class PrefixHistory extends View {
   /** @param {Found} found */
   #renderTable({ sets, partial }) {
     if (sets.length === 0)
-      return h('p', { key: 'none', class: 'note' }, 'No changes are retained.');
+      return h(
+        'p',
+        { key: 'none', class: 'note' },
+        this.#sets.query.since
+          ? 'The archive has no older changes in this period.'
+          : 'No changes are retained.',
+      );
     const { name } = this;
     const row = (/** @type {ChangeSet} */ set) => {
       const isPartial = partial && set === sets.at(-1);
@@ -219,7 +246,7 @@ class PrefixHistory extends View {
   #revert(set, isPartial) {
     const { name: prefix } = this;
     void this.#action.run(async () => {
-      const query = { prefix, until: set.last, limit: manyChanges };
+      const query = { ...this.#sets.query, until: set.last, limit: manyChanges };
       const found = isPartial ? await readSets(query) : { sets: [set], partial: false };
       const [whole = set] = found.sets;
       if (found.partial && found.sets.length === 1 && whole.first < whole.last)
@@ -230,7 +257,7 @@ class PrefixHistory extends View {
 
   /** Renders the ways to the other changes. @param {Found} found */
   #renderEnd({ sets, partial, more, compacted }) {
-    const { until, limit } = this.#sets.query;
+    const { since, until, limit } = this.#sets.query;
     const oldest = sets.at(-1);
     const word = printable(this.name);
     const button = (/** @type {string} */ label, /** @type {object} */ query) =>
@@ -244,8 +271,9 @@ class PrefixHistory extends View {
       'div',
       { key: 'end', class: 'bar' },
       until > 0 && button('Latest', {}),
-      more && button('Older…', older),
+      more && button('Older…', { ...older, since }),
       !more &&
+        !since &&
         compacted > 0 && [
           h(
             'small',

@@ -25,6 +25,7 @@ import { failure } from './parts.js';
  * @property {number} deleted
  * @property {number} unchanged
  * @property {number} [omitted_leased]
+ * @property {string} [warning]
  * @property {Change[]} changes the first changes
  * @property {{changes: number, request: object}[]} transactions
  */
@@ -226,8 +227,15 @@ function previewAndApply({ title, action, values: initial, fields, request }) {
 function renderPlan(plan) {
   const count = plan.transactions.length;
   if (count === 0) return consequence(`No changes: ${keysOf(plan.unchanged)} up to date.`, 'good');
-  return [renderCounts(plan, count), renderChanges(plan.changes, totalOf(plan))];
+  return [
+    renderCounts(plan, count),
+    renderWarning(plan.warning),
+    renderChanges(plan.changes, totalOf(plan)),
+  ];
 }
+
+/** @param {string} [warning] that of a plan */
+export const renderWarning = (warning) => warning && consequence(sentence(`Warning: ${warning}`));
 
 /**
  * Renders the effect of an import, a copy, a rename or an undo.

@@ -3,27 +3,46 @@ import './keytree.js';
 import './prefixhistory.js';
 import { Action, writeButton } from './action.js';
 import { loadAllowed, mayWrite, renderDenied } from './allowed.js';
+import { readSince, renderArchiveSearch, withoutTimeout } from './archived.js';
 import { clientOf, userOf } from './attribution.js';
 import { reading, maxInlineValue, writing } from './commands.js';
 import { connection } from './connection.js';
 import { renderDiff } from './diff.js';
 import { h } from './element.js';
 import { parse, show, toQuery } from './keytext.js';
-import { readKey, writeKey } from './key.js';
+import { decode, readable, writeKey } from './key.js';
 import { addressed, goTo } from './keys.js';
 import { stale } from './keytree.js';
 import { clusterNow, fromArchive, parsePast, revisionAt, shown, timesOf } from './moments.js';
 import { CommandElement, command, failure } from './parts.js';
+import { restoreKey } from './undo.js';
 
 /** @typedef {import('./key.js').Entry} Entry */
 /** @typedef {import('./attribution.js').Change} Change */
-/** @typedef {{changes: Change[], more: boolean}} History the newest change is first */
+/** @typedef {{changes: Change[], more: boolean, gap?: string}} History the newest change is first */
+
+/**
+ * Reads and decodes a version of a key, also from the archive. Returns null if it did not exist.
+ * @param {string} name
+ * @param {number} revision 0 for the current version
+ * @returns {Promise<Entry | null>}
+ */
+async function readVersion(name, revision) {
+  const found = await connection.read(
+    `/console/v1/version?key=${toQuery(name)}&rev=${revision}${stale()}`,
+    revision ? withoutTimeout : {},
+  );
+  return found.mod_revision === '0' ? null : decode({ ...found, value: atob(found.value ?? '') });
+}
 
 class Time extends CommandElement {
   /** @type {import('./keys.js').Chosen} */ #chosen = addressed();
   /** The selected revision; 0 for the current one. */
   #revision = 0;
   /** @type {History | null} */ #history = null;
+  /** The period in which the key's older changes are searched in the archive, in seconds. */
+  #since = 0;
+  #isSearching = false;
   /** The selected change, and the key's versions at that change, before it, and now. */
   #at = 0;
   /** @type {{then: Entry | null, before: Entry | null, now: Entry | null} | null} */ #entries =
@@ -88,6 +107,7 @@ class Time extends CommandElement {
     this.#chosen = chosen;
     this.#action.reset(show(chosen.name));
     this.#history = this.#entries = null;
+    this.#since = 0;
     if (chosen.name && !chosen.folder) void this.#read();
     this.update();
   }
@@ -106,8 +126,9 @@ class Time extends CommandElement {
     try {
       await Promise.all([connection.known(), loadAllowed()]);
       const last = more ? this.#history?.changes.at(-1)?.revision : 0;
-      const response = await connection.read(
+      const response = await readSince(
         `/console/v1/history?key=${toQuery(name)}&limit=50${last ? `&before=${last}` : ''}${stale()}`,
+        more ? this.#since : 0,
       );
       if (name !== this.#chosen.name) return;
       if (more && last !== this.#history?.changes.at(-1)?.revision) return; // a duplicate request
@@ -131,6 +152,19 @@ class Time extends CommandElement {
     this.update();
   }
 
+  /** Adds the older changes that the archive has. @param {number} since */
+  async #searchArchive(since) {
+    this.#since = since;
+    this.#isSearching = true;
+    this.update();
+    await this.#read({ more: true });
+    this.#isSearching = false;
+    // The selected change may now have a predecessor.
+    const revision = this.#at || this.#history?.changes[0]?.revision;
+    if (revision && !this.#error) await this.#selectChange(revision);
+    this.update();
+  }
+
   /** @param {number} revision */
   async #selectChange(revision) {
     const { name } = this.#chosen;
@@ -142,13 +176,13 @@ class Time extends CommandElement {
     const at = changes.findIndex((c) => c.revision === revision);
     this.#error = null;
     try {
-      const now = await readKey(name);
+      const now = await readVersion(name, 0);
       const read = (/** @type {Change | undefined} */ c) =>
         !c || c.deleted
           ? null
           : now?.mod_revision === String(c.revision)
             ? now
-            : readKey(name, c.read_at ?? c.revision);
+            : readVersion(name, c.read_at ?? c.revision);
       const [then, was] = await Promise.all([read(changes[at]), read(changes[at + 1])]);
       if (name === this.#chosen.name && revision === this.#at)
         this.#entries = { then, before: was, now };
@@ -348,7 +382,7 @@ class Time extends CommandElement {
         name,
       });
     }
-    const { changes = [], more = false } = this.#history ?? {};
+    const { changes = [], more = false, gap } = this.#history ?? {};
     return h(
       'div',
       { class: 'key' },
@@ -359,6 +393,11 @@ class Time extends CommandElement {
         changes.length === 0 &&
         h('p', { class: 'note' }, 'No history is available for this key.'),
       changes.length > 0 && this.#renderChanges(changes, more),
+      this.#history &&
+        !more &&
+        renderArchiveSearch({ since: this.#since, isLoading: this.#isSearching, gap }, (since) =>
+          this.#searchArchive(since),
+        ),
       this.#entries && this.#renderEntries(this.#entries),
       this.#at > 0 && command(reading(name, ` --rev ${this.#readAt}`)),
     );
@@ -405,7 +444,8 @@ class Time extends CommandElement {
               class: deleted ? 'small danger' : 'small',
               'aria-pressed': String(revision === this.#at),
               onclick: () => {
-                goTo('time', this.#chosen, revision);
+                // The tree cannot show a compacted revision.
+                goTo('time', this.#chosen, revision < this.#compacted ? 0 : revision);
                 void this.#selectChange(revision);
               },
             },
@@ -443,44 +483,55 @@ class Time extends CommandElement {
     const { name } = this.#chosen;
     return [
       h('h2', null, before ? 'Changes in this revision' : 'Value written'),
-      renderDiff(before?.value ?? '', then?.value ?? '', 'Changes in this revision'),
+      renderDiff(...readable(before, then), 'Changes in this revision'),
       then && now?.value !== then.value && renderDenied(name),
-      then &&
-        now?.value !== then.value &&
-        mayWrite(name) &&
-        h(
-          'div',
-          { class: 'bar' },
-          writeButton('Restore this value', {
-            class: 'main',
-            action: this.#action,
-            blocker: connection.putBlocker,
-            onclick: () => this.#action.run(() => this.#restore(then, now)),
-          }),
-          h(
-            'small',
-            null,
-            'writes the whole old value as a new revision',
-            !now && then.lease && then.lease !== '0' && ', without its former lease',
-          ),
-          // Use a file and not a pipe, which would write an empty value if the read failed.
-          command(
-            writing(
-              name,
-              then.value.length <= maxInlineValue ? then.value : null,
-              now?.mod_revision ?? '0',
-              now?.lease,
-              reading(name, ` --rev ${this.#readAt}`),
-            ),
-          ),
-        ),
+      then && now?.value !== then.value && mayWrite(name) && this.#renderRestore(then, now),
       then &&
         now &&
         now.value !== then.value && [
           h('h2', null, 'Diff from the current value to this one'),
-          renderDiff(now.value, then.value, 'Diff from the current value to this one'),
+          renderDiff(...readable(now, then), 'Diff from the current value to this one'),
         ],
     ];
+  }
+
+  /**
+   * @param {Entry} then
+   * @param {Entry | null} now
+   */
+  #renderRestore(then, now) {
+    const { name } = this.#chosen;
+    // Only the member can tell whether writing the old bytes is a repair, or damages Kubernetes.
+    if (then.kubernetes || now?.kubernetes) {
+      const onclick = () => restoreKey(name, this.#readAt);
+      return h('div', { class: 'bar' }, writeButton('Restore this object…', { onclick }));
+    }
+    return h(
+      'div',
+      { class: 'bar' },
+      writeButton('Restore this value', {
+        class: 'main',
+        action: this.#action,
+        blocker: connection.putBlocker,
+        onclick: () => this.#action.run(() => this.#restore(then, now)),
+      }),
+      h(
+        'small',
+        null,
+        'writes the whole old value as a new revision',
+        !now && then.lease && then.lease !== '0' && ', without its former lease',
+      ),
+      // Use a file and not a pipe, which would write an empty value if the read failed.
+      command(
+        writing(
+          name,
+          then.value.length <= maxInlineValue ? then.value : null,
+          now?.mod_revision ?? '0',
+          now?.lease,
+          reading(name, ` --rev ${this.#readAt}`),
+        ),
+      ),
+    );
   }
 }
 
@@ -494,10 +545,10 @@ class Time extends CommandElement {
  */
 function merge(loaded, page, isOlder) {
   if (!loaded) return page;
-  if (isOlder) return { changes: [...loaded.changes, ...page.changes], more: page.more };
+  if (isOlder) return { ...page, changes: [...loaded.changes, ...page.changes] };
   const overlap = loaded.changes.findIndex((c) => c.revision === page.changes.at(-1)?.revision);
   if (!page.more || overlap < 0) return page;
-  return { changes: [...page.changes, ...loaded.changes.slice(overlap + 1)], more: loaded.more };
+  return { ...loaded, changes: [...page.changes, ...loaded.changes.slice(overlap + 1)] };
 }
 
 customElements.define('kv-time', Time);

@@ -10,11 +10,11 @@ import { checkbox, confirmAction, consequence, field } from './dialog.js';
 import { h } from './element.js';
 import { printable, show } from './keytext.js';
 import { clusterNow, parsePast, shown } from './moments.js';
-import { command, failure } from './parts.js';
-import { renderChanges, renderCounts } from './subtree.js';
+import { command, failure, quote } from './parts.js';
+import { renderChanges, renderCounts, renderWarning } from './subtree.js';
 
 /** @typedef {import('./dialog.js').Values} Values */
-/** @typedef {{revert?: string, revision?: number, time?: Date}} Target */
+/** @typedef {{revert?: string, revision?: number, time?: Date, selects_keys?: boolean}} Target */
 /** @typedef {{id: string, prefix: string, began: string}} Unfinished */
 /**
  * @typedef {object} Result see ../README.md
@@ -31,6 +31,8 @@ import { renderChanges, renderCounts } from './subtree.js';
  * @property {string} [error]
  * @property {boolean} [unknown]
  * @property {string} [resume]
+ * @property {string} [warning]
+ * @property {{commands: string[], direct?: string}} [kubernetes] the remedies for the error
  */
 
 const path = '/console/v1/undo';
@@ -45,6 +47,18 @@ export const restorePrefix = (prefix, revision) =>
     action: 'Restore keys',
     to: revision ? String(revision) : '',
     target: async ({ to }) => parsePast(to, await clusterNow()),
+  });
+
+/**
+ * @param {string} name a key
+ * @param {number} revision
+ */
+export const restoreKey = (name, revision) =>
+  undo(name, {
+    title: `Restore ${show(name)} to revision ${revision}`,
+    action: 'Restore',
+    isKey: true,
+    target: () => ({ revision, selects_keys: true }),
   });
 
 /**
@@ -63,6 +77,7 @@ class Preview {
   /** @type {Result | null} */ result = null;
   /** @type {any} */ error = null;
   /** The time to return to, whose date may be implicit. @type {Date | undefined} */ time;
+  /** @type {Result['kubernetes']} */ kubernetes;
   progress = 'Comparing…';
   /** The request that applies exactly this preview. @type {Record<string, any>} */
   request = {};
@@ -95,9 +110,11 @@ class Preview {
       const body = { ...fields, ...selected };
       /** @type {Result} */
       const result = await connection.read(path, { body, onProgress, signal: this.aborter.signal });
+      this.kubernetes = result.kubernetes;
       if (result.error) throw new Error(sentence(result.error));
       const { revision: seen, past_revision: revision } = result;
-      this.request = { ...fields, revert: selected.revert, revision, seen, apply: true };
+      const { revert, selects_keys } = selected;
+      this.request = { ...fields, revert, selects_keys, revision, seen, apply: true };
       this.result = result;
       this.time = selected.time;
     } catch (error) {
@@ -110,19 +127,36 @@ class Preview {
     return Object.values(this.result?.counts ?? {}).reduce((sum, n) => sum + n, 0);
   }
 
-  render() {
-    const { result, total } = this;
+  /** @param {(revert: string) => string} revertCommand */
+  render(revertCommand) {
+    const { result, total, kubernetes } = this;
+    if (kubernetes) return [failure(this.error), renderKubernetesAdvice(kubernetes, revertCommand)];
     if (!result) return failure(this.error) || h('p', { class: 'note' }, this.progress);
     const { create = 0, update = 0, delete: deleted = 0 } = result.counts;
     return [
       this.time && h('p', null, `As of ${shown(this.time)}, revision ${result.past_revision}:`),
       total > 0 && renderCounts({ created: create, updated: update, deleted }, result.transactions),
       result.compacts && consequence('The cluster will compact its history to make room.'),
+      renderWarning(result.warning),
       renderSkipped(result),
       total > 0 && renderChanges(result.changes, total),
     ];
   }
 }
+
+/**
+ * Renders the commands that replace an undo of Kubernetes objects.
+ * @param {NonNullable<Result['kubernetes']>} advice
+ * @param {(revert: string) => string} revertCommand
+ */
+const renderKubernetesAdvice = ({ commands, direct }, revertCommand) => [
+  direct && [
+    h('p', null, 'Some objects were changed directly in the store. If that was the mistake, run:'),
+    command(revertCommand(direct)),
+  ],
+  h('p', null, 'To review and restore Kubernetes objects through the API server, run:'),
+  commands.map((line) => command(`${line} ${quote(`--etcd-servers=${connection.endpoint}`)}`)),
+];
 
 /** The undos that were interrupted on this member, and whose keys overlap a prefix. */
 class UnfinishedUndos {
@@ -197,10 +231,13 @@ class UnfinishedUndos {
  * @param {object} options
  * @param {string} options.title
  * @param {string} options.action
+ * @param {boolean} [options.isKey] whether prefix is a single key
  * @param {string} [options.to] the initial text of the moment's field, if there is one
  * @param {(values: Values) => Target | Promise<Target>} options.target
  */
-async function undo(prefix, { title, action, to, target }) {
+async function undo(prefix, { title, action, isKey = false, to, target }) {
+  const commandWith = (/** @type {string} */ flags, /** @type {boolean} */ leased) =>
+    undoCommand(prefix, isKey ? flags : `--prefix ${flags}`, leased);
   /** @type {Preview | null} */ let preview = null;
   const current = (/** @type {Values} */ values) => (preview?.matches(values) ? preview : null);
   const load = (/** @type {Values} */ values, /** @type {() => void} */ update) => {
@@ -241,20 +278,21 @@ async function undo(prefix, { title, action, to, target }) {
         h(
           'div',
           { key: 'preview', class: 'stack', 'aria-live': 'polite' },
-          current(values)?.render(),
+          current(values)?.render((revert) => commandWith(`--revert ${revert}`, values.leased)),
         ),
       ];
     },
     command(values) {
       const { revert, revision, seen, resume } = current(values)?.request ?? {};
       const flags = `${revert ? `--revert ${revert}` : `--to ${revision}`} --seen ${seen}`;
-      return seen && !resume ? undoCommand(prefix, flags, values.leased) : '';
+      return seen && !resume ? commandWith(flags, values.leased) : '';
     },
     confirmation(values) {
       const total = current(values)?.total ?? 0;
       return total > 1 ? String(total) : '';
     },
     blocker(values) {
+      if (current(values)?.kubernetes) return 'This would damage Kubernetes.';
       if (!current(values)?.result) return 'Preview the changes first.';
       // Applying an empty rest removes its plan.
       return current(values)?.total === 0 && !values.resume && 'There is nothing to change.';
@@ -271,7 +309,7 @@ async function undo(prefix, { title, action, to, target }) {
       renderSkipped(result),
       result.revert && [
         h('p', { class: 'note' }, 'To undo this, revert it in the list of changes.'),
-        command(undoCommand(prefix, `--revert ${result.revert}`, leased)),
+        command(commandWith(`--revert ${result.revert}`, leased)),
       ],
     ],
   });
@@ -318,7 +356,7 @@ async function apply(request, total, { onProgress, signal }) {
  */
 function undoCommand(prefix, flags, leased) {
   const word = printable(prefix);
-  const text = `kvorum undo --prefix ${flags}${leased ? ' --include-leased' : ''}`;
+  const text = `kvorum undo ${flags}${leased ? ' --include-leased' : ''}`;
   return word ? withArguments(text, word) : '';
 }
 
