@@ -68,7 +68,7 @@ type undoResult struct {
 	Kubernetes *kubernetesAdvice `json:"kubernetes,omitempty"`
 }
 
-// kubernetesAdvice has the fields of a subtree.KubernetesError.
+// kubernetesAdvice has the Commands of a subtree.KubernetesError, and the revisions of its Repair.
 type kubernetesAdvice struct {
 	Commands []string `json:"commands"`
 	Direct   string   `json:"direct,omitempty"`
@@ -122,7 +122,7 @@ func (h *handler) serveUndo(w http.ResponseWriter, r *http.Request) {
 		// The parts that were planned before the rejection are no preview.
 		clear(u.result.Counts)
 		u.result.Changes, u.result.Error = u.result.Changes[:0], err.Error()
-		u.result.Kubernetes = &kubernetesAdvice{rejection.Commands, rejection.Direct.String()}
+		u.result.Kubernetes = &kubernetesAdvice{rejection.Commands, rejection.Repair.Revert.String()}
 		u.writeLine(u.result)
 		return
 	}

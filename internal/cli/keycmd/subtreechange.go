@@ -38,8 +38,8 @@ type subtreeChange struct {
 	operation string
 	// vacated, if set, is the prefix that must be empty afterward.
 	vacated string
-	// undo is set for an undo that is not resumed.
-	undo subtree.UndoOptions
+	// moment is the one to which an undo returns.
+	moment subtree.Moment
 	// reviewedCommand, if set, returns the command that applies exactly a plan.
 	reviewedCommand func(*subtree.Plan) string
 	// saved is nil until the plan has been saved. isResumed is set if an earlier run saved it.
@@ -112,12 +112,12 @@ func (c *subtreeChange) run(
 	p.Plan, err = makePlan(p.source)
 	kv.progress.End()
 	if err != nil {
-		printKubernetesAdvice(cmd.ErrOrStderr(), &c.connect, c.undo, err)
+		printKubernetesAdvice(cmd.ErrOrStderr(), &c.connect, err)
 		return explainSubtreeError(err)
 	}
 	if p.PastRevision != 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "Returning from revision %d to %s.\n", p.Revision,
-			describeMoment(c.undo.To, p.PastRevision))
+			describeMoment(c.moment, p.PastRevision))
 	}
 	if err := c.check(cmd, p); err != nil {
 		return c.reject(cmd, p, err)

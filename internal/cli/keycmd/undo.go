@@ -56,10 +56,6 @@ one first saves its plan with the values, and prints the "kvorum subtree resume"
 finishes it after any interruption or compaction. Quotas, disk space, alarms and permissions are
 checked before the first write, also by --dry-run.
 
-Changes that a Kubernetes API server has made are rejected: the command prints the "kubectl kvorum"
-command that takes them back. Objects that were deleted or overwritten in bulk directly in the store
-are restored.
-
 An undo requires read and write permission on the keys. Leases, users and roles are not
 restored.` + momentHelp,
 		Example: `  kvorum undo /shop/ --to 14:03
@@ -112,7 +108,7 @@ func (c *undoCommand) run(cmd *cobra.Command, args []string) error {
 	if err := c.readArguments(args); err != nil {
 		return err
 	}
-	c.change.reviewedCommand, c.change.undo = c.reviewedCommand, c.options
+	c.change.reviewedCommand, c.change.moment = c.reviewedCommand, c.to.Moment
 	return c.change.run(cmd, func(s subtree.Source) (*subtree.Plan, error) {
 		p, err := s.PlanUndo(cmd.Context(), c.options)
 		if err != nil {

@@ -54,7 +54,7 @@ func printUndo(
 	// The history cannot tell such changes of Kubernetes objects from those of an API server.
 	if canRevert && !w.failed && w.hasOneKeyEach {
 		source.Progress = nil
-		if _, err := source.PlanUndo(ctx, o); printKubernetesAdvice(out, connect, o, err) {
+		if _, err := source.PlanUndo(ctx, o); printKubernetesAdvice(out, connect, err) {
 			return nil
 		}
 	}

@@ -18,17 +18,14 @@ var kubectlFlags = map[string]string{
 
 // printKubernetesAdvice prints the commands that replace an undo, if err is its rejection because
 // of Kubernetes. It reports whether that is so.
-func printKubernetesAdvice(
-	out io.Writer, connect *clientflags.Flags, o subtree.UndoOptions, err error,
-) bool {
+func printKubernetesAdvice(out io.Writer, connect *clientflags.Flags, err error) bool {
 	rejection, ok := errors.AsType[*subtree.KubernetesError](err)
 	if !ok {
 		return false
 	}
-	if len(rejection.Direct) > 0 {
-		o.To, o.Seen, o.Revert = subtree.Moment{}, 0, rejection.Direct
+	if len(rejection.Repair.Revert) > 0 {
 		fmt.Fprintf(out, "Some Kubernetes objects were changed directly in the store. If that was "+
-			"the mistake, run:\n  %s\n", undoCommandLine(connect, o))
+			"the mistake, run:\n  %s\n", undoCommandLine(connect, rejection.Repair))
 	}
 	fmt.Fprintln(out, "To review and restore Kubernetes objects through the API server, run:")
 	for _, line := range rejection.Commands {

@@ -33,8 +33,8 @@ type KubernetesError struct {
 	// Commands has the command lines of the kubectl plugin that do so safely. They lack the flags
 	// that select the store.
 	Commands []string
-	// Direct has those of the undone revisions that bypassed the API server. They can be reverted.
-	Direct Revisions
+	// Repair reverts those of the undone revisions that bypassed the API server, if there are any.
+	Repair UndoOptions
 	// IsWriterUnknown is set if the history that could show a direct write is not available.
 	IsWriterUnknown bool
 

@@ -158,7 +158,10 @@ func (u *undoPlanner) checkObjects(ctx context.Context) error {
 	e := newKubernetesError(rejected)
 	e.IsWriterUnknown = w.isIncomplete
 	if !w.isIncomplete {
-		e.Direct = u.source.Shorten(ctx, u.plan.Prefixes, w.direct)
+		e.Repair = UndoOptions{
+			Prefixes: u.plan.Prefixes, SelectsKeys: u.options.SelectsKeys,
+			Revert: u.source.Shorten(ctx, u.plan.Prefixes, w.direct),
+		}
 	}
 	return e
 }
