@@ -91,3 +91,16 @@ func TestUndoRepairsDirectChangesOfKubernetesObjects(t *testing.T) {
 	expectOutput(t, s, "subtree rename /registry/pods/ /old/pods/", exitUsage, "Kubernetes objects")
 	expectOutput(t, s, "subtree copy /registry/ /unused/", 0, "4 created")
 }
+
+// Such a user may not check whether an API server uses the prefix of a manifest.
+func TestRestrictedUserUndoesItsManifests(t *testing.T) {
+	s := startServed(t, "http", "--bcrypt-cost=4")
+	at := []string{"--endpoints=" + s.client}
+	const prefix = "/calico/projectcalico.org/"
+	putObject(t, s, prefix+"ippools/p",
+		kubetest.JSON("projectcalico.org/v3", "IPPool", "", "p", ""))
+	mustRun(t, at, "del "+prefix+"ippools/p")
+	addUsers(t, at, "--new-user-password=secret")
+	mustRun(t, at, "role grant-permission ra readwrite "+prefix+" --prefix --user=root:rootpw")
+	expectOutput(t, s, "undo "+prefix+" --revert 3 --yes --user=alice:secret", 0, "1 created")
+}

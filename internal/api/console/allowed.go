@@ -31,6 +31,7 @@ func (h *handler) allowed(q *query) (any, error) {
 	of := func(r access.KeyRange) keyRange { return keyRange(r) }
 	return allowed{
 		Revision: h.member.Local.Revision(), Compacted: max(h.member.Keys.CompactRevision(), 0),
-		Read: list(ranges.Read, of), Write: list(ranges.Write, of), HasArchive: h.cfg.Archive != nil,
+		Read: list(ranges.Read, of), Write: list(ranges.Write, of),
+		HasArchive: h.cfg.Archive != nil,
 	}, nil
 }

@@ -124,7 +124,7 @@ func (h *handler) version(q *query) (any, error) {
 	source, req := h.subtrees(), &pb.RangeRequest{Key: []byte(key), Serializable: q.stale()}
 	_, err := source.RangeAt(ctx, req, at, func(resp *pb.RangeResponse) error {
 		for _, kv := range resp.Kvs {
-			out = version{ModRevision: kv.ModRevision, Lease: kv.Lease, Value: bytes.Clone(kv.Value)}
+			out.ModRevision, out.Lease, out.Value = kv.ModRevision, kv.Lease, bytes.Clone(kv.Value)
 		}
 		return nil
 	})

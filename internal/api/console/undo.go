@@ -122,7 +122,9 @@ func (h *handler) serveUndo(w http.ResponseWriter, r *http.Request) {
 		// The parts that were planned before the rejection are no preview.
 		clear(u.result.Counts)
 		u.result.Changes, u.result.Error = u.result.Changes[:0], err.Error()
-		u.result.Kubernetes = &kubernetesAdvice{rejection.Commands, rejection.Repair.Revert.String()}
+		u.result.Kubernetes = &kubernetesAdvice{
+			Commands: rejection.Commands, Direct: rejection.Repair.Revert.String(),
+		}
 		u.writeLine(u.result)
 		return
 	}

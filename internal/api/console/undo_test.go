@@ -16,6 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client/keyspb"
+	"github.com/kvorum/kvorum/internal/testutil/kubetest"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
 )
 
@@ -84,6 +85,18 @@ func TestUndoAppliesOnlyItsPreview(t *testing.T) {
 	_, got := undo(t, h, apply)
 	if got.Applied != 1 || got.Skipped["changed_later"] != 1 || got.Revert != "8" {
 		t.Errorf("apply: %+v", got)
+	}
+}
+
+func TestUndoOfAKubernetesObjectIsRejectedWithoutAPreview(t *testing.T) {
+	m, h := openPast(t, Config{})
+	const key = "/registry/pods/shop/web"
+	m.MustPut(t, key, kubetest.Protobuf("Pod", "shop", "web", "1"))
+	m.MustPut(t, key, kubetest.Protobuf("Pod", "shop", "web", "2"))
+	_, got := undo(t, h, `"prefix": "Lw==", "revision": 6, "seen": 7, "apply": true`)
+	const want = "&{[kubectl kvorum revert pods web --to 6 -n shop] }"
+	if fmt.Sprint(got.Kubernetes) != want || m.Local.Revision() != 7 {
+		t.Errorf("%+v, %v", got, got.Kubernetes)
 	}
 }
 

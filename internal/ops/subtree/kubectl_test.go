@@ -18,7 +18,8 @@ func TestKubectlCommands(t *testing.T) {
 	check := func(want string, changes ...objectChange) {
 		t.Helper()
 		got := strings.Join(newKubernetesError(changes).Commands, "; ")
-		if got = strings.ReplaceAll(got, "kubectl kvorum ", ""); got != want {
+		got = strings.ReplaceAll(got, "kubectl kvorum ", "")
+		if got != want {
 			t.Errorf("\n got %s\nwant %s", got, want)
 		}
 	}

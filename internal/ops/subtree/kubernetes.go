@@ -295,9 +295,9 @@ func (s Source) warnOfObjects(ctx context.Context, p *Plan) error {
 			if p.Warning != "" {
 				p.Warning += "; "
 			}
-			p.Warning += fmt.Sprintf("this changes Kubernetes objects, such as %q, without the API "+
-				"server, which can lose them or keep it from starting; to restore objects, use "+
-				"\"kubectl kvorum\" instead", kv.Key)
+			p.Warning += fmt.Sprintf("this changes Kubernetes objects, such as %q, without the "+
+				"API server, which can lose them or keep it from starting; to restore objects, "+
+				"use \"kubectl kvorum\" instead", kv.Key)
 			p.NeedsConfirmation = true
 			return nil
 		}

@@ -61,7 +61,8 @@ func TestSavedUndoDoesNotOverrideTheAPIServer(t *testing.T) {
 	open := func(isChecked bool) *subtree.SavedPlan {
 		pod := subtree.Change{Action: subtree.Create, Key: podKey}
 		pod.Value = []byte(kubetest.Protobuf("Pod", "shop", "web", "1"))
-		text, err := os.ReadFile(save(t, f, &subtree.Plan{Changes: []subtree.Change{pod}}).file.Name())
+		plan := save(t, f, &subtree.Plan{Changes: []subtree.Change{pod}})
+		text, err := os.ReadFile(plan.file.Name())
 		if err != nil {
 			t.Fatal(err)
 		}
