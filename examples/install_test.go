@@ -35,6 +35,7 @@ func TestInstallFromGit(t *testing.T) {
 	u := newOutsideUser(t)
 	dryRun := fmt.Sprint("-n=", !testrun.IsFull())
 	u.run("go", append([]string{"install", dryRun}, u.programs()...)...)
+	u.run("go", "install", dryRun, modulePath+"/kubernetes/kubectl-kvorum@"+moduleVersion)
 
 	source := "package app\n"
 	for _, p := range publicPackages(t) {
@@ -87,7 +88,11 @@ func newOutsideUser(t *testing.T) outsideUser {
 	repository.run("git", "-c", "core.compression=0", "add", "--all")
 	repository.run("git", "-c", "user.name=test", "-c", "user.email=test@example.com",
 		"-c", "maintenance.auto=false", "commit", "--quiet", "--message=test")
-	repository.run("git", "tag", moduleVersion)
+	// The module in kubernetes/ has a tag of its own, and requires the next release.
+	next := repository.run("go", "list", "-C", "kubernetes", "-m", "-f", "{{.Version}}", modulePath)
+	for _, tag := range []string{moduleVersion, "kubernetes/" + moduleVersion, next[0]} {
+		repository.run("git", "tag", tag)
+	}
 	cache := t.TempDir()
 	linkDependencies(t, repository.run("go", "env", "GOMODCACHE")[0], cache)
 	return outsideUser{shell{t, t.TempDir(), []string{

@@ -202,3 +202,7 @@ replace (
 	github.com/klauspost/compress => github.com/klauspost/compress v1.20.1
 	golang.org/x/exp => golang.org/x/exp v0.0.0-20230626212559-97b1e661b5df
 )
+
+// This version, which Pebble requires indirectly, contains the packages of genproto/googleapis/rpc
+// too. With a go.work file, the go command would report them as ambiguous.
+exclude google.golang.org/genproto v0.0.0-20230410155749-daa745c078e1

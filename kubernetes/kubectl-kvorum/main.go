@@ -7,7 +7,9 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"runtime"
 	"runtime/debug"
+	"strings"
 	"syscall"
 
 	"github.com/go-logr/logr"
@@ -87,11 +89,23 @@ func versionCommand() *cobra.Command {
 		Short: "Print the version of the plugin",
 		Args:  cobra.NoArgs,
 		Run: func(cmd *cobra.Command, _ []string) {
-			version := "(unknown)"
+			version, commit := "(unknown)", ""
 			if info, ok := debug.ReadBuildInfo(); ok {
-				version = info.Main.Version
+				// A build from a checkout has no version of its own. However, go.mod always
+				// requires the main module in the version of the same release.
+				for _, m := range info.Deps {
+					if m.Path == "github.com/kvorum/kvorum" {
+						version = strings.TrimPrefix(m.Version, "v")
+					}
+				}
+				for _, s := range info.Settings {
+					if s.Key == "vcs.revision" {
+						commit = "commit " + s.Value + ", "
+					}
+				}
 			}
-			fmt.Fprintln(cmd.OutOrStdout(), "kubectl-kvorum", version)
+			fmt.Fprintf(cmd.OutOrStdout(), "kubectl-kvorum %s (%s%s, %s/%s)\n", version, commit,
+				runtime.Version(), runtime.GOOS, runtime.GOARCH)
 		},
 	}
 }

@@ -113,10 +113,45 @@ func TestModulesShareVersions(t *testing.T) {
 			continue
 		}
 		for m, version := range got {
+			// Kubernetes requires a newer version, and "go install" allows no replacement. The main
+			// module needs x/exp only for Pebble, which kubernetes/ does not compile.
+			if file == "kubernetes/go.mod" && m == "golang.org/x/exp" {
+				continue
+			}
 			if want[m] != "" && version != want[m] {
 				t.Errorf("%s has %s %s, but the main module has %s: upgrade the main module, "+
 					"or add a replace directive", file, m, version, want[m])
 			}
 		}
+	}
+}
+
+// TestServerLinksNoKubernetesModule reads go.mod, which lists every module that provides a package
+// to the build, on any platform and even indirectly.
+func TestServerLinksNoKubernetesModule(t *testing.T) {
+	_, all := required(t, "go.mod")
+	for _, m := range all {
+		if within(m, "k8s.io", "sigs.k8s.io") {
+			t.Errorf("go.mod requires %s: move the code that imports it to kubernetes/", m)
+		}
+	}
+}
+
+// TestPluginIsInstallable checks what "go install" requires of the kubectl plugin's module.
+func TestPluginIsInstallable(t *testing.T) {
+	const file = "kubernetes/go.mod"
+	text := readFile(t, file)
+	directive := regexp.MustCompile(`(?m)^\s*(replace|exclude)\b.*`).FindString(text)
+	if directive != "" {
+		t.Errorf(`%s has %q, which "go install" rejects: remove it`, file, directive)
+	}
+	// The plugin imports internal packages, which differ between any two releases.
+	release := regexp.MustCompile(`(?m)^const Version = "(.+)"$`).
+		FindStringSubmatch(readFile(t, "internal/node/config.go"))
+	if release == nil {
+		t.Fatal("internal/node/config.go has no constant Version")
+	}
+	if want := module + " v" + release[1]; !strings.Contains(text, "\t"+want+"\n") {
+		t.Errorf("%s must require %s, the version in internal/node/config.go", file, want)
 	}
 }
