@@ -28,13 +28,15 @@ PLATFORM_LIST = $(subst $(comma), ,$(PLATFORMS))
 IMAGE_PLATFORMS = $(or $(filter linux/%,$(PLATFORM_LIST)),$(error images require a Linux platform, such as PLATFORMS=linux/amd64))
 
 BUILD = CGO_ENABLED=0 $(GO) build -tags "$(TAGS)" -o bin/kvorum ./cmd/kvorum
-BUILD_ELECTOR = cd kubernetes && CGO_ENABLED=0 $(GO) build -trimpath -o ../bin/kvorum-elector ./kvorum-elector
+BUILD_KUBERNETES = CGO_ENABLED=0 $(GO) build -C kubernetes -trimpath -o ../bin/ ./kvorum-elector ./kubectl-kvorum
 
+# The arguments are the platforms, and the programs of kubernetes/ to build besides kvorum.
 define CROSS_COMPILE
 @for p in $(1); do export CGO_ENABLED=0 GOOS=$${p%/*} GOARCH=$${p#*/}; name=$$GOOS-$$GOARCH; \
-  [ $$GOOS = windows ] && name=$$name.exe; echo "dist/kvorum-$$name dist/kvorum-elector-$$name"; \
-  $(GO) build -tags "$(TAGS)" -trimpath -buildvcs=auto -o dist/kvorum-$$name ./cmd/kvorum && \
-  $(GO) build -C kubernetes -trimpath -buildvcs=auto -o ../dist/kvorum-elector-$$name ./kvorum-elector || exit 1; done
+  [ $$GOOS = windows ] && name=$$name.exe; echo "dist/kvorum-$$name"; \
+  $(GO) build -tags "$(TAGS)" -trimpath -buildvcs=auto -o dist/kvorum-$$name ./cmd/kvorum || exit 1; \
+  for program in $(2); do echo "dist/$$program-$$name"; \
+    $(GO) build -C kubernetes -trimpath -buildvcs=auto -o ../dist/$$program-$$name ./$$program || exit 1; done; done
 endef
 
 define SHELL_IMAGES
@@ -51,15 +53,15 @@ include test/suites.mk
 
 help: ## list these targets
 	@awk -F ':.*## ' '/^##@/ { printf "\n%s\n", substr($$0, 5) } \
-	  /^[a-z-]+:.*## / { printf "  %-14s %s\n", $$1, $$2 }' Makefile
+	  /^[a-z-]+:.*## / { printf "  %-16s %s\n", $$1, $$2 }' Makefile
 
 ##@ Build and run
 
 build: ## build bin/kvorum
 	$(BUILD)
 
-build-elector: ## build bin/kvorum-elector, the leader elector for Kubernetes
-	$(BUILD_ELECTOR)
+build-kubernetes: ## build the leader elector bin/kvorum-elector and the plugin bin/kubectl-kvorum
+	$(BUILD_KUBERNETES)
 
 up: ## start a local three-member cluster
 	$(GO) run ./cmd/kvorum up
@@ -120,7 +122,7 @@ qualify: ## run the long suites on this commit and record the results; resumes; 
 RELEASE_TEST = CGO_ENABLED=0 $(GO) test -tags "$(TAGS)" -trimpath -vet=off -count=1 ./cmd/kvorum
 NATIVE_ARCH = $(shell $(GO) env GOARCH)
 packages: ## build .deb, .rpm and archives for PLATFORMS (all) into dist/packages/
-	$(call CROSS_COMPILE,$(PLATFORM_LIST))
+	$(call CROSS_COMPILE,$(PLATFORM_LIST),kvorum-elector kubectl-kvorum)
 	rm -rf dist/man dist/completions dist/packages
 	$(RELEASE_TEST) -run TestWriteManual -args -write-manual=$(CURDIR)/dist
 	cd tools && $(GO) run ./packages -platforms "$(PLATFORM_LIST)"
@@ -129,7 +131,7 @@ packages: ## build .deb, .rpm and archives for PLATFORMS (all) into dist/package
 	  -args -debian-package=$$(echo $(CURDIR)/dist/packages/*_$(NATIVE_ARCH).deb))
 
 images: ## build OCI images for PLATFORMS into dist/images/; ALL=1 adds those with a shell
-	$(call CROSS_COMPILE,$(IMAGE_PLATFORMS))
+	$(call CROSS_COMPILE,$(IMAGE_PLATFORMS),kvorum-elector)
 	for p in $(IMAGE_PLATFORMS); do for tool in etcdctl=./etcdctl etcdutl=go.etcd.io/etcd/etcdutl/v3; do \
 	  CGO_ENABLED=0 GOOS=linux GOARCH=$${p#*/} $(GO) build -C test/harness/programs/etcd -trimpath -buildvcs=false \
 	    -o $(CURDIR)/dist/$${tool%=*}-linux-$${p#*/} $${tool#*=} || exit 1; done; done

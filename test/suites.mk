@@ -246,11 +246,10 @@ endef
 ## run the manifests and kubectl-kvorum on a real control plane backed by Kvorum
 define suite.test-kube-cluster
 $(BUILD)
-$(BUILD_ELECTOR)
+$(BUILD_KUBERNETES)
 $(BUILD_HELM)
 $(BUILD_KUBE)
 CGO_ENABLED=0 $(GO) build -o bin/leaderpage ./examples/leaderpage
-cd kubernetes && CGO_ENABLED=0 $(GO) build -trimpath -o ../bin/kubectl-kvorum ./kubectl-kvorum
 $(BUILD_ETCD)
 cd kubernetes && CGO_ENABLED=0 $(GO) test ./cluster -run '$(or $(RUN),.)' -count=1 -timeout 120m -v -args \
   -programs=$(KUBE) -bin=$(CURDIR)/bin -rounds=$(or $(ROUNDS),2) $(ARGS)

@@ -32,6 +32,10 @@ END
 new_root
 dpkg-deb --extract dist/release/kvorum_*_"$arch".deb "$root"
 serve kvorum kvorum serve
+tar -xf "dist/release/kvorum-$version-linux-$arch.tar.gz" -C "$work" --strip-components=1
+for plugin in "$root/usr/bin/kubectl-kvorum" "$work/kubectl-kvorum"; do
+  "$plugin" version | grep -F "kubectl-kvorum $version "
+done
 
 plain=false
 case $registry in localhost:* | 127.0.0.1:*) plain=true ;; esac

@@ -25,12 +25,15 @@ if [ -n "${GITHUB_REF_NAME:-}" ]; then
   [ "$GITHUB_REF_NAME" = "v$version" ] ||
     fail "the tag is $GITHUB_REF_NAME, but the version is $version: see docs/internals/releasing.md"
   [ -n "$notes" ] || fail "CHANGELOG.md has no section $version: see docs/internals/releasing.md"
+  # "go install" finds the kubectl plugin by this tag.
+  [ -n "$(git tag --points-at HEAD --list "kubernetes/v$version")" ] ||
+    fail "this commit has no tag kubernetes/v$version: see docs/internals/releasing.md"
 fi
 [ "${2:-}" != --check ] || exit 0
 
 # Prepare all files before anything is pushed. Binaries of an earlier build must not be packaged.
 out=dist/release
-rm -rf "$out" dist/chart dist/kvorum-* dist/etcd* dist/shell-*
+rm -rf "$out" dist/chart dist/kvorum-* dist/kubectl-kvorum-* dist/etcd* dist/shell-*
 make packages images ALL=1
 CGO_ENABLED=0 go build -C kubernetes/chart -o "$PWD/bin/helm" helm.sh/helm/v4/cmd/helm
 for tool in github.com/google/go-containerregistry/cmd/crane@v0.22.1 \
@@ -40,12 +43,12 @@ done
 echo "$notes" >dist/release-notes.md
 cp -r dist/packages "$out"
 rm "$out/SHA256SUMS"
-for program in dist/kvorum-* dist/etcd*; do
+for program in dist/kvorum-* dist/kubectl-kvorum-* dist/etcd*; do
   name=$(basename "$program" .exe)
   own=()
-  [[ $name != kvorum-* && $name != etcdctl-* ]] || own=(-version "v$version")
-  # Long package URLs would name this machine's platform instead of the program's. The elector's
-  # module replaces the main module with "../", which no vulnerability scanner can identify.
+  [[ $name != *kvorum-* && $name != etcdctl-* ]] || own=(-version "v$version")
+  # Long package URLs would name this machine's platform instead of the program's. The workspace in
+  # kubernetes/ replaces the main module with "../", which no vulnerability scanner can identify.
   bin/cyclonedx-gomod bin -json -std -noserial -notimestamp -short-purls "${own[@]}" "$program" |
     sed -E "s,([\"/])\.\./([\"@]),\1github.com/kvorum/kvorum\2,; s,\(devel\),v$version," \
       >"$out/$name-$version.cdx.json"

@@ -17,6 +17,8 @@ jobs:
     timeout-minutes: 5
     steps:
       - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0 # tools/publish.sh checks the tag of the module in kubernetes/
       - run: tools/publish.sh "$REGISTRY" --check
       - name: Log in to the registry
         env:
@@ -47,6 +49,8 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0 # tools/publish.sh checks the tag of the module in kubernetes/
       - uses: actions/setup-go@v7
         with:
           go-version: 1.26.x # go.mod would select the first, unpatched release

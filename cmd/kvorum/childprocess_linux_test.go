@@ -258,7 +258,7 @@ func TestElectorInKubernetes(t *testing.T) {
 	}
 	const inCluster = "--use-cluster-credentials"
 	if out, status := elector(inCluster); status != exitUsage ||
-		!strings.Contains(out, `run "make build-elector"`) {
+		!strings.Contains(out, `run "make build-kubernetes"`) {
 		t.Errorf("without the program: status %d, %s", status, out)
 	}
 	if err := os.WriteFile(filepath.Join(dir, "kvorum-elector"),

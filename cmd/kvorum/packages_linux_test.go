@@ -33,6 +33,7 @@ func TestDebianPackage(t *testing.T) {
 	packages := debianPackages(t, "1.0.0", "1.0.1")
 	m.dpkg("--install", packages[0])
 	m.has("/usr/bin/kvorum-elector", true)
+	m.has("/usr/bin/kubectl-kvorum", true)
 	m.has("/etc/kvorum/kvorum.env", true)
 	m.configure()
 	m.start()
@@ -67,7 +68,7 @@ func debianPackages(t *testing.T, versions ...string) (out []string) {
 	writeManual(t, dist)
 	self, err := os.Executable()
 	must(t)(nil, err)
-	for _, program := range []string{"kvorum", "kvorum-elector"} {
+	for _, program := range []string{"kvorum", "kvorum-elector", "kubectl-kvorum"} {
 		must(t)(nil, os.Symlink(self, filepath.Join(dist, program+"-linux-"+runtime.GOARCH)))
 	}
 	pack := filepath.Join(dist, "pack")

@@ -42,7 +42,7 @@ func (r *release) archive(_, out string) (string, error) {
 
 // mode returns the file's permissions in an archive.
 func (f file) mode() os.FileMode {
-	if strings.HasPrefix(f.archive, "kvorum") {
+	if slices.Contains(programNames, strings.TrimSuffix(f.archive, ".exe")) {
 		return 0o755
 	}
 	return 0o644

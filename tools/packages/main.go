@@ -17,9 +17,9 @@ import (
 
 func main() {
 	root := flag.String("root", "..", "root of the repository")
-	dist := flag.String("dist", "../dist", "input directory with kvorum-OS-ARCH, "+
-		"kvorum-elector-OS-ARCH, version, man/ and completions/; output goes to its packages/ "+
-		"subdirectory")
+	dist := flag.String("dist", "../dist", "input directory with NAME-OS-ARCH for "+
+		strings.Join(programNames, ", ")+", and with version, man/ and completions/; output goes "+
+		"to its packages/ subdirectory")
 	formats := flag.String("formats", "deb,rpm,archive", "comma-separated formats to build")
 	platforms := flag.String("platforms", "linux/"+runtime.GOARCH, "space-separated platforms")
 	flag.Parse()
@@ -67,8 +67,8 @@ func run(root, dist string, platforms, formats []string) error {
 	return writeSums(filepath.Join(out, "SHA256SUMS"), made)
 }
 
-// elector is the name of the Kubernetes leader election binary.
-const elector = "kvorum-elector"
+// programNames are the binaries in every package and archive. The first supplies the commit time.
+var programNames = []string{"kvorum", "kvorum-elector", "kubectl-kvorum"}
 
 // release holds the files for one platform.
 type release struct {
@@ -101,7 +101,7 @@ func newRelease(root, dist, platform string) (*release, error) {
 		time: time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC),
 	}
 	var built []*buildinfo.BuildInfo
-	for _, name := range []string{"kvorum", elector} {
+	for _, name := range programNames {
 		path, err := filepath.EvalSymlinks(filepath.Join(dist, name+suffix))
 		if err != nil {
 			return nil, err

@@ -31,6 +31,7 @@ version=$(sed -n 's/^appVersion: //p' deploy/chart/Chart.yaml)
 sed -i "s/^## Unreleased$/## $version/" CHANGELOG.md
 git -c user.name=runner -c user.email=runner@localhost commit --quiet --allow-empty -am Rehearsal
 git tag --force "v$version" >&2
+git tag --force "kubernetes/v$version" >&2
 printf %s "v$version"`
 
 func main() {

@@ -17,13 +17,12 @@ import (
 
 var writeDocs = flag.Bool("write-docs", false, "rewrite the lists in "+dependencyLists)
 
-const (
-	// dependencyLists has a file for each public package and each released binary.
-	dependencyLists = "testdata/deps"
-	// elector is a binary in another module. Its list covers what it takes from the main module,
-	// so that this test need not download the modules of Kubernetes.
-	elector = "kubernetes/kvorum-elector"
-)
+// dependencyLists has a file for each public package and each released binary.
+const dependencyLists = "testdata/deps"
+
+// kubernetesPrograms are binaries in another module. Their lists cover what they take from the main
+// module, so that this test need not download the modules of Kubernetes.
+var kubernetesPrograms = []string{"kubernetes/kvorum-elector", "kubernetes/kubectl-kvorum"}
 
 // listedPackage is a package as "go list" reports it.
 type listedPackage struct {
@@ -85,14 +84,11 @@ func TestDependencyLists(t *testing.T) {
 	all, graph := listPackages(t), importGraph(t)
 	readFile(t, "go.mod") // so that a change invalidates the cached result of this test
 	want := make(map[string]string)
-	for dir, imported := range graph {
+	for dir := range graph {
 		roots := []string{path.Join(module, dir)}
 		switch {
-		case dir == elector:
-			roots = nil
-			for _, d := range imported {
-				roots = append(roots, path.Join(module, d))
-			}
+		case slices.Contains(kubernetesPrograms, dir):
+			roots = importsFromMainModule(graph, dir)
 		case all[roots[0]].module != module, within(dir, "examples"),
 			strings.Contains("/"+dir+"/", "/internal/"):
 			continue
@@ -113,6 +109,19 @@ func TestDependencyLists(t *testing.T) {
 		t.Errorf("%s has %d files, want %d: run \"make generate\"", dependencyLists, len(entries),
 			len(want))
 	}
+}
+
+// importsFromMainModule returns the packages of the main module that a package in kubernetes/
+// imports, directly or through other packages in kubernetes/.
+func importsFromMainModule(graph map[string][]string, dir string) (importPaths []string) {
+	for _, target := range graph[dir] {
+		if within(target, "kubernetes") {
+			importPaths = append(importPaths, importsFromMainModule(graph, target)...)
+		} else {
+			importPaths = append(importPaths, path.Join(module, target))
+		}
+	}
+	return importPaths
 }
 
 func rewriteDependencyLists(t *testing.T, lists map[string]string) {

@@ -22,7 +22,7 @@ func RunInKubernetes(ctx context.Context, args []string, std Streams) error {
 	if err != nil {
 		return usage.Errorf("elections in Kubernetes require %s, which was not found in PATH or "+
 			"next to this program: install it from the Kvorum package or release archive, or run "+
-			"\"make build-elector\" in the Kvorum repository", kubernetesProgram)
+			"\"make build-kubernetes\" in the Kvorum repository", kubernetesProgram)
 	}
 	return execProgram(ctx, path, args, std)
 }
