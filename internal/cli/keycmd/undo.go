@@ -56,6 +56,10 @@ one first saves its plan with the values, and prints the "kvorum subtree resume"
 finishes it after any interruption or compaction. Quotas, disk space, alarms and permissions are
 checked before the first write, also by --dry-run.
 
+The undo of a change that a Kubernetes API server has made is rejected, and the "kubectl kvorum"
+command that takes it back is printed. Objects that a client has deleted or overwritten in bulk,
+directly in the store, are restored.
+
 An undo requires read and write permission on the keys. Leases, users and roles are not
 restored.` + momentHelp,
 		Example: `  kvorum undo /shop/ --to 14:03

@@ -24,9 +24,7 @@ type metadata struct {
 
 // readMetadata returns the metadata of an unencrypted value, if an API server may have stored it.
 func readMetadata(value []byte) (_ metadata, ok bool) {
-	if isCompressed(value) {
-		value = decompress(value)
-	}
+	value = Decompress(value)
 	if bytes.HasPrefix(value, []byte(protobufPrefix)) {
 		return readProtobufMetadata(value)
 	}
