@@ -147,7 +147,7 @@ deletion; the API server's audit log has that.`,
 				table.Add(cellsOf(e, string(e.Type), cmp.Or(e.Manager, "<unknown>"),
 					fields.Summary(e.Fields))...)
 			}
-			return l.print("changes", rows, table, gaps)
+			return l.print("changes", rows, table, gaps.After(0))
 		},
 	}
 	l.addFlags(cmd.Flags())
@@ -200,7 +200,7 @@ CRD counts as a dependent, and returns with that.`,
 				}
 				table.Add(cellsOf(d.Event, count)...)
 			}
-			return l.print("deletions", rows, table, gaps)
+			return l.print("deletions", rows, table, gaps.After(0))
 		},
 	}
 	l.addFlags(cmd.Flags())

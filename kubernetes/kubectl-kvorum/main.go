@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/signal"
 	"runtime"
@@ -16,7 +15,6 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/klog/v2"
 
-	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -29,21 +27,18 @@ values as those of kube-apiserver.
 A moment is a revision, a time such as 14:03 or 2026-12-20T14:03:07Z, or a duration before now such
 as 90m or 2d. etcd records no times, so it needs a revision.
 
-The exit status is 1 if something failed or could not be undone, and 2 for a usage error.`
+The exit status is 1 if something failed or could not be undone, or if diff found differences. It is
+2 for a usage error.`
 
 func main() {
 	klog.SetLogger(logr.Discard()) // the libraries also return what they log
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	status := run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
+	status := newSession(os.Stdin, os.Stdout, os.Stderr).run(ctx, os.Args[1:])
 	stop()
 	os.Exit(status)
 }
 
-func run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer) (status int) {
-	s := &session{
-		in: in, out: terminal.Escaping(out), errOut: terminal.Escaping(errOut),
-		progress: terminal.NewProgress(errOut),
-	}
+func (s *session) run(ctx context.Context, args []string) (status int) {
 	defer s.close()
 	root := &cobra.Command{
 		Use:   "kubectl-kvorum",
@@ -66,8 +61,8 @@ func run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 		return rejectEmptyFlags(cmd.Flags())
 	}
 	root.SetArgs(args)
-	root.SetOut(out)
-	root.SetErr(errOut)
+	root.SetOut(s.out)
+	root.SetErr(s.errOut)
 	cmd, err := root.ExecuteContextC(ctx)
 	s.progress.End()
 	if err == nil {

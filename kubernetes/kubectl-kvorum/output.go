@@ -60,14 +60,10 @@ func hideSecret(ref stored.Ref, o, other map[string]any, mark string) map[string
 		return o
 	}
 	hidden := (&unstructured.Unstructured{Object: o}).DeepCopy().Object
-	// Tools such as kubectl and kapp keep a copy of the whole Secret in an annotation.
+	// Many tools keep a copy of the contents in an annotation.
 	for _, path := range []fields.Path{{"data"}, {"metadata", "annotations"}} {
 		values, _ := fields.Lookup(hidden, path).(map[string]any)
 		for name, value := range values {
-			text, _ := value.(string)
-			if path[0] == "metadata" && !strings.Contains(text, "{") {
-				continue
-			}
 			values[name] = "<hidden>"
 			if theirs := fields.Lookup(other, append(path, name)); theirs != nil && theirs != value {
 				values[name] = "<hidden, " + mark + ">"

@@ -22,8 +22,8 @@ import (
 const revertHelp = `Take back the last apply of some objects, or all their changes since a moment.
 
 The changed fields get their earlier values, unless something has changed them again since. Objects
-that were created are deleted, except namespaces, CRDs, claims and volumes. The command shows the
-differences first. Running it again does not go further back; --to does.`
+that were created are deleted, unless that could destroy data. The command shows the differences
+first. Running it again does not go further back; --to does.`
 
 type reverter struct {
 	undoer
@@ -73,7 +73,7 @@ func (r *reverter) run(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	items, err := revert.NewPlan(ctx, cluster.Client, events)
+	items, err := revert.NewPlan(ctx, cluster.Client, events, r.snapshot != "")
 	if err != nil {
 		return err
 	}
@@ -111,11 +111,19 @@ func (r *reverter) find(
 	ctx context.Context, past *history.Reader, selection history.Selection,
 ) ([]*history.Event, error) {
 	r.progress.Show("Reading the history")
-	if !r.to.IsZero() {
-		revision, err := past.Source.Revision(ctx, r.to.Moment)
-		if err != nil {
-			return nil, err
-		}
+	revision, err := past.Source.Revision(ctx, r.to.Moment)
+	switch {
+	case err != nil:
+		return nil, err
+	case r.snapshot != "" && r.to.IsZero():
+		return nil, usage.Errorf("the last apply in a snapshot may be a good one: specify --to=%d for "+
+			"the state of the snapshot, or an earlier revision from \"kubectl kvorum history\"", revision)
+	case r.snapshot != "":
+		r.progress.End()
+		fmt.Fprintf(r.out, "Returning the objects to revision %d. Newer objects are kept unless you "+
+			"name them.\n", revision)
+		return revert.AsOf(ctx, past, selection, revision)
+	case !r.to.IsZero():
 		events, gaps, err := revert.Since(ctx, past, selection, revision)
 		if err == nil && len(gaps) > 0 {
 			err = fmt.Errorf("%s: specify a later moment, or a --snapshot", strings.Join(gaps, "; "))
@@ -132,8 +140,8 @@ func (r *reverter) find(
 	}
 	r.warn(gaps...)
 	if len(events) == 0 {
-		return nil, errors.New("found no change of these objects: check their names and namespace " +
-			"with \"kubectl kvorum history\"")
+		return nil, errors.New("found no change of these objects within a day: check their names " +
+			"and namespace with \"kubectl kvorum history\", or specify --to")
 	}
 	first, last := events[0], events[len(events)-1]
 	at := ""

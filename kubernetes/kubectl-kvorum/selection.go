@@ -56,9 +56,14 @@ var commonTypes = func() map[string]resource {
 	add(true, "", "persistentvolumeclaims persistentvolumeclaim pvc")
 	add(true, "", "pods pod po")
 	add(true, "", "secrets secret")
+	add(true, "", "serviceaccounts serviceaccount sa")
 	add(true, "", "services service svc")
+	add(true, "apps", "daemonsets daemonset ds")
 	add(true, "apps", "deployments deployment deploy")
 	add(true, "apps", "statefulsets statefulset sts")
+	add(true, "batch", "cronjobs cronjob cj")
+	add(true, "batch", "jobs job")
+	add(true, "networking.k8s.io", "ingresses ingress ing")
 	return types
 }()
 

@@ -40,6 +40,13 @@ type session struct {
 	past history.Reader
 }
 
+func newSession(in io.Reader, out, errOut io.Writer) *session {
+	return &session{
+		in: in, out: terminal.Escaping(out), errOut: terminal.Escaping(errOut),
+		progress: terminal.NewProgress(errOut),
+	}
+}
+
 // identity is an object that exists in every cluster, and is never deleted.
 var identity = stored.NamespaceRef("kube-system")
 

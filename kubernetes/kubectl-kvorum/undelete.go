@@ -3,13 +3,13 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
-	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/kvorum/kvorum/internal/ops/moment"
 	"github.com/kvorum/kvorum/internal/util/textutil"
@@ -29,9 +29,10 @@ history has been compacted meanwhile.`
 
 type undeleter struct {
 	undoer
-	at      moment.Flag
-	timeout time.Duration
-	isList  bool
+	at       moment.Flag
+	timeout  time.Duration
+	isList   bool
+	planFile string
 
 	cluster *cluster
 	saved   undelete.SavedFile
@@ -54,6 +55,7 @@ func undeleteCommand(s *session) *cobra.Command {
 	flags := cmd.Flags()
 	u.addFlags(flags)
 	flags.Var(&u.at, "at", "restore the objects of this `moment` (default: just before the deletion)")
+	flags.StringVar(&u.planFile, "plan", "", "restore the objects in this `file`, which an earlier run saved")
 	flags.BoolVar(&u.isList, "list", false, "list each object of the plan")
 	flags.DurationVar(&u.timeout, "timeout", 2*time.Minute,
 		"how long to wait for a deletion in progress, a webhook or a volume")
@@ -61,12 +63,9 @@ func undeleteCommand(s *session) *cobra.Command {
 }
 
 func (u *undeleter) run(ctx context.Context, args []string) error {
-	roots, err := u.selection(ctx, args)
+	roots, err := u.roots(ctx, args)
 	if err != nil {
 		return err
-	}
-	if slices.ContainsFunc(roots, func(ref stored.Ref) bool { return ref.Name == "" }) {
-		return usage.Errorf("specify a type and a name: \"kubectl kvorum deleted\" lists them")
 	}
 	if u.timeout <= 0 {
 		return usage.Errorf("invalid --timeout %v: must be positive", u.timeout)
@@ -79,7 +78,7 @@ func (u *undeleter) run(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	captures, wasSaved, err := u.captureOrLoad(ctx, roots)
+	captures, err := u.captureOrLoad(ctx, roots)
 	if err != nil {
 		return err
 	}
@@ -90,13 +89,6 @@ func (u *undeleter) run(ctx context.Context, args []string) error {
 			fmt.Fprintln(u.out, note)
 		}
 	}
-	// From here on, the history may be compacted at any time. A snapshot keeps it by itself.
-	if !u.isDryRun && u.snapshot == "" {
-		if err := u.saved.Save(captures); err != nil {
-			return fmt.Errorf("failed to save the plan, so nothing was changed: %w; set "+
-				"XDG_CACHE_HOME to a directory with free space", err)
-		}
-	}
 	plan, err := u.plan(ctx, undelete.Decode(ctx, codec, captures))
 	if err != nil {
 		return u.resumable(err)
@@ -105,115 +97,70 @@ func (u *undeleter) run(ctx context.Context, args []string) error {
 	count := plan.Count(undelete.Restore)
 	if u.isDryRun {
 		fmt.Fprintf(u.out, "Would restore %s (dry run).\n", textutil.Pluralize(count, "object"))
-		return failures(plan)
+		return cmp.Or(failures(plan), lostVolumes(plan))
 	}
 	if count > 0 {
 		err := u.confirm(ctx, fmt.Sprintf("This creates %s in %s.", textutil.Pluralize(count, "object"),
 			u.cluster.host))
-		if err != nil && !wasSaved {
-			return errors.Join(err, u.saved.Remove())
-		}
 		if err != nil {
-			return err
+			return u.resumable(err)
 		}
 	}
 	if err := u.apply(ctx, plan); err != nil {
 		return u.resumable(err)
 	}
-	return u.saved.Remove()
+	if u.saved != "" {
+		err = u.saved.Remove()
+	}
+	return cmp.Or(lostVolumes(plan), err)
+}
+
+func (u *undeleter) roots(ctx context.Context, args []string) (history.Selection, error) {
+	if u.planFile != "" {
+		if len(args)+len(u.files) > 0 || !u.at.IsZero() || u.snapshot != "" {
+			return nil, usage.Errorf("--plan has its own objects and moment: omit the other ones")
+		}
+		return nil, nil
+	}
+	roots, err := u.selection(ctx, args)
+	if slices.ContainsFunc(roots, func(ref stored.Ref) bool { return ref.Name == "" }) {
+		return nil, usage.Errorf("specify a type and a name: \"kubectl kvorum deleted\" lists them")
+	}
+	return roots, err
 }
 
 // resumable adds the way to continue to an error.
 func (u *undeleter) resumable(err error) error {
-	if u.isDryRun || u.snapshot != "" {
+	if u.isDryRun || u.saved == "" {
 		return err
 	}
 	return fmt.Errorf("%w\nRun the same command again to continue. The objects are saved in %s "+
 		"until then", err, u.saved)
 }
 
-// captureOrLoad prefers the history, because a saved plan may be that of an earlier deletion.
-func (u *undeleter) captureOrLoad(
-	ctx context.Context, roots history.Selection,
-) (_ []*undelete.Capture, wasSaved bool, err error) {
-	u.saved, err = undelete.SavedFileFor(fmt.Sprint(u.cluster.uid, roots, u.at.Text, u.snapshot))
+// retainVolumes saves the volumes that Kubernetes would erase once their claims are gone.
+func (u *undeleter) retainVolumes(ctx context.Context, volumes map[stored.Ref]*unstructured.Unstructured) error {
+	if len(volumes) == 0 {
+		return nil
+	}
+	count := textutil.Pluralize(len(volumes), "volume")
+	fmt.Fprintf(u.out, "The deletion is about to erase %s, which the reclaim policy Retain prevents.\n", count)
+	if u.isDryRun {
+		fmt.Fprintln(u.out, "RUN THE COMMAND WITHOUT --dry-run NOW to set it.")
+		return nil
+	}
+	err := u.confirm(ctx, fmt.Sprintf("This sets that policy on %s in %s.", count, u.cluster.host))
 	if err != nil {
-		return nil, false, fmt.Errorf("found no directory for the plan: %w", err)
+		return err
 	}
-	saved, loadErr := u.saved.Load()
-	// A relative moment has moved since the first run.
-	if saved != nil && u.at.IsRelative {
-		u.warn("continuing with the saved plan " + string(u.saved))
-		return saved, true, nil
-	}
-	captures, err := u.capture(ctx, roots)
-	switch {
-	case err == nil:
-		return undelete.Merge(saved, captures), saved != nil, nil
-	case saved == nil || ctx.Err() != nil:
-		return nil, false, errors.Join(err, loadErr)
-	}
-	u.warn(fmt.Sprintf("continuing with the saved plan %s, because the history cannot be used: %v",
-		u.saved, err))
-	return saved, true, nil
-}
-
-func (u *undeleter) capture(
-	ctx context.Context, roots history.Selection,
-) (captures []*undelete.Capture, _ error) {
-	r, err := u.reader(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if err := u.cluster.checkSource(ctx, r); err != nil {
-		return nil, err
-	}
-	var located []*undelete.Capture
-	var lastErr error
-	for _, root := range roots {
-		u.progress.Show("Finding the deletion of %v", root)
-		live, err := u.cluster.Get(ctx, root, "")
-		if err != nil {
-			return nil, err
-		}
-		var liveUID types.UID
-		if live != nil && !stored.IsTerminating(live) {
-			liveUID = live.GetUID()
-		}
-		c, err := undelete.Locate(ctx, r, root, u.at.Moment, liveUID)
-		switch {
-		case errors.Is(err, undelete.ErrNotDeleted) && liveUID != "":
-			// A manifest can have objects that were not deleted.
-			lastErr = fmt.Errorf("%w, and it exists: to take back a change, use \"kubectl kvorum "+
-				"revert\"; to bring back deleted dependents or contents, add --at", err)
-		case errors.Is(err, undelete.ErrNotDeleted):
-			return nil, fmt.Errorf("%w: check the name and the namespace with \"kubectl kvorum "+
-				"deleted -A\", or specify a --snapshot from before the deletion", err)
-		case err != nil:
-			return nil, err
-		default:
-			located = append(located, c)
-		}
-	}
-	if len(located) == 0 {
-		return nil, lastErr
-	}
-	// The earliest deletion often includes the others, which then need no reading.
-	slices.SortStableFunc(located, func(a, b *undelete.Capture) int {
-		return cmp.Compare(a.Revision, b.Revision)
-	})
-	for _, c := range located {
-		key := r.Codec.Layout.Key(c.Root)
-		if slices.ContainsFunc(captures, func(c *undelete.Capture) bool { return c.Values[key] != nil }) {
+	for _, ref := range slices.SortedFunc(maps.Keys(volumes), stored.Ref.Compare) {
+		if err := undelete.Retain(ctx, u.cluster.Client, ref, volumes[ref]); err != nil {
+			u.warn(fmt.Sprintf("failed to retain %v: %v", ref, err)) // the others may still be saved
 			continue
 		}
-		u.progress.Show("Reading %v and its dependents", c.Root)
-		if err := c.Fill(ctx, r); err != nil {
-			return nil, err
-		}
-		captures = append(captures, c)
+		fmt.Fprintf(u.out, "Note: %v: now has the reclaim policy Retain, and keeps it\n", ref)
 	}
-	return captures, nil
+	return nil
 }
 
 // plan waits until the deletion has ended, except in a dry run.
@@ -227,6 +174,11 @@ func (u *undeleter) plan(ctx context.Context, contents *undelete.Contents) (*und
 		vanishing := survey.Vanishing(contents)
 		if len(vanishing) == 0 {
 			return undelete.NewPlan(contents, survey), nil
+		}
+		if isFirst {
+			if err := u.retainVolumes(ctx, survey.EndangeredVolumes(contents)); err != nil {
+				return nil, err
+			}
 		}
 		problem := fmt.Sprintf("Kubernetes is still deleting %s, such as %v",
 			textutil.Pluralize(len(vanishing), "object"), vanishing[0])
@@ -259,11 +211,11 @@ func (u *undeleter) printPlan(plan *undelete.Plan) {
 			fmt.Fprintf(u.out, "%-8s %v\n", item.Action, item.Ref)
 		}
 	}
-	u.printNotes(plan, undelete.Skipped)
+	u.printNotes(plan, undelete.Skipped, undelete.Exists)
 }
 
 // printNotes prints the notes that are new, and the errors of the items with an action.
-func (u *undeleter) printNotes(plan *undelete.Plan, failed undelete.Action) {
+func (u *undeleter) printNotes(plan *undelete.Plan, failed ...undelete.Action) {
 	for _, item := range plan.Items {
 		for _, note := range item.Notes {
 			fmt.Fprintf(u.out, "Note: %v: %s\n", item.Ref, note)
@@ -271,7 +223,7 @@ func (u *undeleter) printNotes(plan *undelete.Plan, failed undelete.Action) {
 		item.Notes = nil
 	}
 	for _, item := range plan.Items {
-		if item.Err != nil && item.Action == failed {
+		if item.Err != nil && slices.Contains(failed, item.Action) {
 			fmt.Fprintf(u.out, "Not restored: %v: %v\n", item.Ref, item.Err)
 		}
 	}
@@ -299,7 +251,8 @@ func (u *undeleter) apply(ctx context.Context, plan *undelete.Plan) error {
 		err = applier.Verify(ctx, u.verifyFor)
 		stop()
 	}
-	u.printNotes(plan, undelete.Restore)
+	// An object can also have appeared since the plan.
+	u.printNotes(plan, undelete.Restore, undelete.Exists)
 	if err := cmp.Or(err, failures(plan)); err != nil {
 		return err
 	}
@@ -318,4 +271,20 @@ func failures(plan *undelete.Plan) error {
 		return nil
 	}
 	return fmt.Errorf("%s cannot be restored; the reasons are above", textutil.Pluralize(count, "object"))
+}
+
+// lostVolumes is a failure that a second run cannot repair.
+func lostVolumes(plan *undelete.Plan) error {
+	count := 0
+	for _, item := range plan.Items {
+		if item.LacksVolume && item.Action == undelete.Restore {
+			count++
+		}
+	}
+	if count == 0 {
+		return nil
+	}
+	return fmt.Errorf("the contents of %s cannot be restored. Each claim stays Pending until you create "+
+		"a volume of that name, for example from a backup. For an empty volume, delete the claim and "+
+		"apply its manifest again", textutil.Pluralize(count, "volume"))
 }

@@ -37,6 +37,9 @@ const (
 	pageObjects           = "500"
 )
 
+// ErrDeleted is returned by Modify if the object is gone after a conflict.
+var ErrDeleted = errors.New("it has been deleted meanwhile")
+
 // Client is safe for concurrent use.
 type Client struct {
 	rest *rest.RESTClient
@@ -146,7 +149,7 @@ func (c *Client) Modify(
 			return nil, err
 		}
 		if o == nil || o.GetUID() != uid {
-			return nil, errors.New("it has been deleted meanwhile")
+			return nil, ErrDeleted
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/kvorum/kvorum/kubernetes/internal/source"
 	"github.com/kvorum/kvorum/kubernetes/internal/stored"
 )
 
@@ -17,7 +18,7 @@ type Deletion struct {
 }
 
 // Deletions returns the deletions of a query, oldest first. It ignores q.Keep.
-func (r *Reader) Deletions(ctx context.Context, q Query) (_ []*Deletion, gaps []string, _ error) {
+func (r *Reader) Deletions(ctx context.Context, q Query) (_ []*Deletion, gaps source.Gaps, _ error) {
 	q.Keep = func(e *Event) bool {
 		endsContainer := e.Ref.IsContainer() && e.Type == Deleted
 		return (e.BeginsDeletion() || endsContainer) && (e.Err != nil || !e.Object().IsRebuilt())

@@ -133,7 +133,7 @@ type Query struct {
 }
 
 // Events returns the selected events, oldest first, and the parts of the period that are missing.
-func (r *Reader) Events(ctx context.Context, q Query) (events []*Event, gaps []string, err error) {
+func (r *Reader) Events(ctx context.Context, q Query) (events []*Event, gaps source.Gaps, err error) {
 	until, err := r.Source.Revision(ctx, moment.Moment{Revision: q.Until})
 	if err != nil {
 		return nil, nil, err
@@ -156,7 +156,7 @@ func (r *Reader) Events(ctx context.Context, q Query) (events []*Event, gaps []s
 // takes time in proportion to the period, and most accidents are recent.
 func (r *Reader) Search(
 	ctx context.Context, q Query, periods ...moment.Moment,
-) (events []*Event, gaps []string, err error) {
+) (events []*Event, gaps source.Gaps, err error) {
 	for _, q.Since = range periods {
 		events, gaps, err = r.Events(ctx, q)
 		if err != nil || len(events) > 0 {

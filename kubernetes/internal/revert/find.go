@@ -3,7 +3,9 @@ package revert
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -18,39 +20,83 @@ import (
 // maxPause is the longest time between two writes of one apply.
 const maxPause = 10 * time.Second
 
-// LastApply returns the changes of the most recent apply to the selected objects. If isOrdered is
-// set, the apply has written them in the order of the selection, as it does with a file.
+// tools has the prefixes of the field managers that apply manifests.
+var tools = []string{"kubectl", "helm", "argocd", "kustomize-controller", "kapp", "Terraform"}
+
+// LastApply returns the changes of the most recent apply to the selected objects, within a day. If
+// isOrdered is set, the apply has written them in the order of the selection, as it does with a file.
 func LastApply(
 	ctx context.Context, r *history.Reader, s history.Selection, isOrdered bool,
 ) (events []*history.Event, gaps []string, err error) {
+	var deletions []*history.Event
 	keep := func(e *history.Event) bool {
+		if !isUsers(e, s) || history.IsPlugin(e.Manager) {
+			return false
+		}
 		// Kubernetes records no author of a deletion, which may be that of an earlier revert.
-		isWrite := e.Type == history.Created || e.Type == history.Updated
-		return isWrite && isUsers(e, s) && !history.IsPlugin(e.Manager)
+		if e.BeginsDeletion() {
+			deletions = append(deletions, e)
+		}
+		return e.Type == history.Created || e.Type == history.Updated
 	}
-	events, gaps, err = r.Search(ctx, history.Query{Selection: s, Keep: keep},
-		history.Ago(time.Hour), history.Ago(24*time.Hour), history.Beginning)
+	events, allGaps, err := r.Search(ctx, history.Query{Selection: s, Keep: keep},
+		history.Ago(time.Hour), history.Ago(24*time.Hour))
 	if len(events) == 0 {
-		return nil, gaps, err
+		return nil, allGaps.After(0), err
 	}
+	events = withoutReactions(events)
 	// Kubernetes has no record of an apply. It is a run of writes by one manager, in quick
 	// succession, and with one write for each object.
-	first := len(events) - 1
-	seen, manager := map[stored.Ref]bool{events[first].Ref: true}, events[first].Manager
+	first, last := len(events)-1, events[len(events)-1]
+	seen, manager := map[stored.Ref]bool{last.Ref: true}, last.Manager
 	for ; first > 0; first-- {
 		e, next := events[first-1], events[first]
 		manager = cmp.Or(manager, e.Manager)
-		isLate := !e.Time.IsZero() && !next.Time.IsZero() && next.Time.Sub(e.Time) > maxPause
 		isOutOfOrder := isOrdered && s.Index(e.Ref) > s.Index(next.Ref)
-		if seen[e.Ref] || cmp.Or(e.Manager, manager) != manager || isLate || isOutOfOrder {
+		if seen[e.Ref] || cmp.Or(e.Manager, manager) != manager || !follows(next, e) || isOutOfOrder {
 			break
 		}
 		seen[e.Ref] = true
 	}
-	if first > 0 {
-		gaps = nil // the history reaches back beyond the apply
+	gaps = allGaps.After(events[first].Revision)
+	if first == 0 {
+		gaps = allGaps.After(0) // the apply may have begun in a gap
 	}
-	return events[first:], gaps, err
+	events = events[first:]
+	// An apply prunes last. The plan names those objects.
+	for _, e := range deletions {
+		if !seen[e.Ref] && e.Revision > events[0].Revision && (e.Time.IsZero() || follows(e, last)) {
+			seen[e.Ref] = true
+			events = append(events, e)
+		}
+	}
+	return events, gaps, err
+}
+
+// follows reports whether an event is known to have come soon after another.
+func follows(e, earlier *history.Event) bool {
+	return !e.Time.IsZero() && !earlier.Time.IsZero() && e.Time.Sub(earlier.Time) <= maxPause
+}
+
+// withoutReactions removes the writes of operators if all those since the last write of a known tool
+// look like reactions to it. Otherwise, the last change is that of a tool that is not known.
+func withoutReactions(events []*history.Event) []*history.Event {
+	byTools := slices.DeleteFunc(slices.Clone(events), func(e *history.Event) bool {
+		isTool := func(prefix string) bool { return strings.HasPrefix(e.Manager, prefix) }
+		return e.Manager != "" && !slices.ContainsFunc(tools, isTool)
+	})
+	if len(byTools) == 0 {
+		return events
+	}
+	last := byTools[len(byTools)-1]
+	for _, e := range events {
+		isContent := e.Type == history.Created ||
+			slices.ContainsFunc(e.Fields, func(p fields.Path) bool { return p[0] != "metadata" })
+		if e.Revision > last.Revision && isContent && !follows(e, last) {
+			return events
+		}
+	}
+	return byTools
 }
 
 // Since returns the changes of the selected objects after a revision.
@@ -63,10 +109,32 @@ func Since(
 		derived[e.Ref] = derived[e.Ref] || isDerived(e, s)
 		return isUsers(e, s)
 	}
-	events, gaps, err = r.Events(ctx, history.Query{
+	events, allGaps, err := r.Events(ctx, history.Query{
 		Selection: s, Since: moment.Moment{Revision: revision + 1}, Keep: keep,
 	})
-	return slices.DeleteFunc(events, func(e *history.Event) bool { return derived[e.Ref] }), gaps, err
+	events = slices.DeleteFunc(events, func(e *history.Event) bool { return derived[e.Ref] })
+	return events, allGaps.After(0), err
+}
+
+// AsOf returns an event for each selected object, which has only its state at a revision. It stands
+// for the changes that a snapshot cannot have.
+func AsOf(
+	ctx context.Context, r *history.Reader, s history.Selection, revision int64,
+) (events []*history.Event, _ error) {
+	values, err := r.Values(ctx, revision, s)
+	for _, ref := range slices.SortedFunc(maps.Keys(values), stored.Ref.Compare) {
+		e := &history.Event{Ref: ref}
+		e.Before, e.Err = r.Codec.Decode(ctx, ref, values[ref])
+		if !isDerived(e, s) {
+			events = append(events, e)
+		}
+	}
+	for _, ref := range s {
+		if ref.Name != "" && values[ref] == nil {
+			events = append(events, &history.Event{Ref: ref})
+		}
+	}
+	return events, err
 }
 
 // isDerived reports whether a controller owns an object that the user has not named.

@@ -19,6 +19,8 @@ import (
 // Manager is the field manager of a revert.
 const Manager = "kubectl-kvorum-revert"
 
+var errNewerFields = errors.New("it has fields that are newer than this plugin: upgrade the plugin")
+
 // Action is what happens to an object.
 type Action string
 
@@ -45,8 +47,11 @@ type Item struct {
 	before, after *stored.Object
 }
 
-// NewPlan returns what takes some changes back, in the order of the writes.
-func NewPlan(ctx context.Context, client *api.Client, events []*history.Event) ([]*Item, error) {
+// NewPlan returns what takes some changes back, in the order of the writes. With untilNow, it takes
+// back all that has followed them too.
+func NewPlan(
+	ctx context.Context, client *api.Client, events []*history.Event, untilNow bool,
+) ([]*Item, error) {
 	var items []*Item
 	byRef := map[stored.Ref]*Item{}
 	for _, e := range events {
@@ -65,8 +70,18 @@ func NewPlan(ctx context.Context, client *api.Client, events []*history.Event) (
 		if item.Action == Skipped {
 			return nil
 		}
+		version := ""
 		if known := cmp.Or(item.after, item.before); known != nil {
-			item.Live, err = client.Get(ctx, item.Ref, known.Version())
+			version = known.Version()
+		}
+		item.Live, err = client.Get(ctx, item.Ref, version)
+		if untilNow && item.Live != nil {
+			item.after = &stored.Object{Ref: item.Ref, Unstructured: *item.Live}
+		}
+		if untilNow && item.before != nil && item.before.Unknown != "" {
+			// The live object has these fields, and they would be removed.
+			item.Action, item.Err = Skipped, errNewerFields
+			return err
 		}
 		item.Action, item.Err = item.decide()
 		return err
@@ -75,8 +90,6 @@ func NewPlan(ctx context.Context, client *api.Client, events []*history.Event) (
 
 func (item *Item) decide() (Action, error) {
 	isGone := item.Live == nil || stored.IsTerminating(item.Live)
-	holdsData := item.Ref.IsContainer() || item.Ref.Resource == stored.Claims ||
-		item.Ref.Resource == stored.Volumes
 	switch {
 	case item.before == nil && isGone:
 		return Unchanged, nil
@@ -84,8 +97,9 @@ func (item *Item) decide() (Action, error) {
 		return Skipped, fmt.Errorf("it has been deleted: run \"kubectl kvorum undelete %v\"", item.Ref)
 	case item.after == nil || (item.before == nil && item.after.GetUID() != item.Live.GetUID()):
 		return Skipped, errors.New("another object has taken its name")
-	case item.before == nil && holdsData:
-		return Skipped, errors.New("it is new, but is kept because its deletion could destroy data")
+	case item.before == nil && item.mayHoldData():
+		return Skipped, fmt.Errorf("it is new, but its deletion could destroy data: if you are sure, "+
+			"run \"kubectl delete %v\"", item.Ref)
 	case item.before == nil:
 		return Delete, nil
 	case item.before.Version() != item.after.Version():
@@ -104,6 +118,14 @@ func (item *Item) decide() (Action, error) {
 	return Unchanged, nil
 }
 
+// mayHoldData includes all custom resources, whose operators may delete volumes or cloud resources.
+func (item *Item) mayHoldData() bool {
+	policy := fields.Path{"spec", "persistentVolumeClaimRetentionPolicy", "whenDeleted"}
+	resource := item.Ref.Resource
+	return item.Ref.IsContainer() || resource == stored.Claims || resource == stored.Volumes ||
+		stored.IsCustom(resource) || fields.Lookup(item.Live.Object, policy) == "Delete"
+}
+
 // undo takes the changes back in o. The error names those that it must leave.
 func (item *Item) undo(o *unstructured.Unstructured) error {
 	conflicts := fields.Undo(o.Object, applied(&item.before.Unstructured),
@@ -113,8 +135,7 @@ func (item *Item) undo(o *unstructured.Unstructured) error {
 		return fmt.Errorf("not taken back, because it has been changed again since: %s",
 			fields.Summary(conflicts))
 	case item.before.Unknown != item.after.Unknown:
-		return errors.New("fields that are newer than this plugin have changed, and are not taken " +
-			"back: upgrade the plugin")
+		return errNewerFields
 	}
 	return nil
 }

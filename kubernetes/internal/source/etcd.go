@@ -74,7 +74,7 @@ func (e *etcd) Read(
 				req.Key = []byte(Key(string(resp.Kvs[len(resp.Kvs)-1].Key)).End)
 			}
 		})
-	if errors.Is(err, rpctypes.ErrGRPCCompacted) {
+	if rpctypes.ErrorDesc(err) == rpctypes.ErrCompacted.Error() {
 		return fmt.Errorf("etcd has compacted revision %d: specify an older --snapshot", revision)
 	}
 	return err
@@ -82,12 +82,12 @@ func (e *etcd) Read(
 
 func (e *etcd) Changes(
 	ctx context.Context, ranges []Range, since moment.Moment, until int64, visit func(Change),
-) (gaps []string, err error) {
+) (gaps Gaps, err error) {
 	first := max(since.Revision, 1) // without times, a duration selects all that etcd has
 	for _, r := range ranges {
 		err := e.watch(ctx, r, first, until, visit)
 		if compacted, ok := errors.AsType[*client.CompactedError](err); ok && gaps == nil {
-			gaps = []string{describeGap(0, compacted.Revision, "etcd has compacted them")}
+			gaps = Gaps{{Last: compacted.Revision, Reason: "etcd has compacted them"}}
 			first = compacted.Revision + 1 // the change at that revision has lost its previous value
 			err = e.watch(ctx, r, first, until, visit)
 		}

@@ -85,7 +85,7 @@ func (k *kvorum) rangeAt(
 
 func (k *kvorum) Changes(
 	ctx context.Context, ranges []Range, since moment.Moment, until int64, visit func(Change),
-) (gaps []string, err error) {
+) (gaps Gaps, err error) {
 	for _, r := range ranges {
 		gaps = nil // all ranges have the same gaps
 		req := &keyspb.ChangesRequest{
@@ -98,7 +98,7 @@ func (k *kvorum) Changes(
 			}
 			// Revision 1 is the empty store, so a gap up to it hides nothing.
 			if gap := resp.Gap; gap.GetLast() > 1 {
-				gaps = append(gaps, describeGap(gap.First, gap.Last, gap.Reason))
+				gaps = append(gaps, Gap{First: gap.First, Last: gap.Last, Reason: gap.Reason})
 			}
 			for _, c := range resp.Changes {
 				visit(Change{
@@ -113,13 +113,6 @@ func (k *kvorum) Changes(
 		}
 	}
 	return gaps, nil
-}
-
-func describeGap(first, last int64, reason string) string {
-	if first <= 2 {
-		return fmt.Sprintf("the changes up to revision %d are not available: %s", last, reason)
-	}
-	return fmt.Sprintf("the changes of revisions %d to %d are not available: %s", first, last, reason)
 }
 
 func requestFor(r Range) *pb.RangeRequest {

@@ -119,10 +119,10 @@ func (s *snapshot) Read(
 
 func (s *snapshot) Changes(
 	ctx context.Context, ranges []Range, since moment.Moment, until int64, visit func(Change),
-) (gaps []string, err error) {
+) (gaps Gaps, err error) {
 	first := max(since.Revision, s.revisionAt(since.Time)+1)
 	if s.compacted > 0 && first <= s.compacted {
-		gaps = []string{describeGap(0, s.compacted, "they were compacted before the snapshot")}
+		gaps = Gaps{{Last: s.compacted, Reason: "they were compacted before the snapshot"}}
 	}
 	_, err = s.replay(ctx, until, ranges, nil, func(c Change) {
 		if c.Revision >= first && c.Revision > s.compacted {

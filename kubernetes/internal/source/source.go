@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -21,7 +22,7 @@ type Source interface {
 	// one range are in order. The zero Moment stands for the last compaction. gaps describes the
 	// parts of that period that the source lacks.
 	Changes(ctx context.Context, ranges []Range, since moment.Moment, until int64,
-		visit func(Change)) (gaps []string, err error)
+		visit func(Change)) (gaps Gaps, err error)
 	Close() error
 }
 
@@ -33,6 +34,33 @@ type Change struct {
 	Time time.Time
 	// Previous is nil if the key was created, and Value is nil if it was deleted.
 	Previous, Value []byte
+}
+
+// Gap is a run of revisions whose changes a source lacks.
+type Gap struct {
+	First, Last int64
+	Reason      string
+}
+
+func (g Gap) String() string {
+	if g.First <= 2 { // the first revision with a change
+		return fmt.Sprintf("the changes up to revision %d are not available: %s", g.Last, g.Reason)
+	}
+	return fmt.Sprintf("the changes of revisions %d to %d are not available: %s", g.First, g.Last,
+		g.Reason)
+}
+
+// Gaps are in ascending order.
+type Gaps []Gap
+
+// After describes the gaps that reach beyond a revision.
+func (g Gaps) After(revision int64) (texts []string) {
+	for _, gap := range g {
+		if gap.Last > revision {
+			texts = append(texts, gap.String())
+		}
+	}
+	return texts
 }
 
 // Range is the keys from Start up to, but not including, End.

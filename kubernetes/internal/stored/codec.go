@@ -3,7 +3,6 @@ package stored
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	cbor "k8s.io/apimachinery/pkg/runtime/serializer/cbor/direct"
+	"k8s.io/apimachinery/pkg/util/json"
 	"k8s.io/apimachinery/pkg/util/yaml"
 	"k8s.io/apiserver/pkg/server/options/encryptionconfig"
 	"k8s.io/apiserver/pkg/storage/value"
@@ -62,8 +62,10 @@ func (c *Codec) Decode(ctx context.Context, ref Ref, data []byte) (*Object, erro
 		err = o.decodeProtobuf(data)
 	case bytes.HasPrefix(data, []byte(cborPrefix)):
 		err = cbor.Unmarshal(data, &o.Object)
+	case bytes.HasPrefix(data, []byte("{")):
+		err = json.Unmarshal(data, &o.Object)
 	default:
-		err = yaml.Unmarshal(data, &o.Object) // also JSON
+		err = yaml.Unmarshal(data, &o.Object) // with --storage-media-type=application/yaml
 	}
 	if runtime.IsNotRegisteredError(err) {
 		return nil, errors.New("its kind or version is newer than this plugin: upgrade the plugin")

@@ -38,6 +38,9 @@ type Applier struct {
 	// Progress is called with the number of complete objects, by one goroutine at a time.
 	Progress func(done int)
 
+	// missingData has the Secrets and claims whose creation has failed in this round.
+	missingData []*Item
+
 	mu   sync.Mutex // guards Plan.uids, done and the calls of Progress
 	done int
 }
@@ -72,7 +75,7 @@ func (a *Applier) Apply(ctx context.Context) error {
 	return nil
 }
 
-var errDependentDeferred = errors.New("one of its dependents could not be restored before it")
+var errDependentDeferred = errors.New("a webhook has held up an object that must precede it")
 
 // isDeferred reports whether another round may succeed.
 func (item *Item) isDeferred() bool {
@@ -80,6 +83,7 @@ func (item *Item) isDeferred() bool {
 }
 
 func (a *Applier) runRound(ctx context.Context, items []*Item) error {
+	a.missingData = nil
 	for _, item := range items {
 		if item.isDeferred() {
 			item.Err = nil
@@ -96,6 +100,9 @@ func (a *Applier) runRound(ctx context.Context, items []*Item) error {
 		for _, item := range items[start:end] {
 			if item.wave == containerWave && item.Err != nil {
 				return fmt.Errorf("failed to restore %v: %w", item.Ref, item.Err)
+			}
+			if item.holdsData() && item.live == nil {
+				a.missingData = append(a.missingData, item)
 			}
 		}
 		// An operator may object to a dependent that it does not own, so each is linked at once.
@@ -143,6 +150,9 @@ func (a *Applier) create(ctx context.Context, item *Item) error {
 			return errDependentDeferred
 		}
 	}
+	if err := a.checkData(item); err != nil {
+		return err
+	}
 	if err := a.reserveVolume(ctx, item); err != nil {
 		return err
 	}
@@ -164,6 +174,25 @@ func (a *Applier) create(ctx context.Context, item *Item) error {
 		return a.awaitEstablished(ctx, item)
 	}
 	return a.restoreStatus(ctx, item)
+}
+
+// checkData holds back an object whose controller would replace a missing claim or Secret with an
+// empty or a generated one.
+func (a *Applier) checkData(item *Item) error {
+	isStatefulSet := item.Ref.Resource.String() == "statefulsets.apps"
+	for _, missing := range a.missingData {
+		isNeeded := stored.IsCustom(item.Ref.Resource) ||
+			(isStatefulSet && missing.Ref.Resource == stored.Claims)
+		switch {
+		case item.live != nil || !isNeeded || missing.Ref.Namespace != item.Ref.Namespace:
+		case missing.isDeferred():
+			return errDependentDeferred
+		default:
+			return fmt.Errorf("it is held back until %s exists, which its controller might replace",
+				missing.Ref.Argument())
+		}
+	}
+	return nil
 }
 
 func (a *Applier) post(ctx context.Context, item *Item) error {
@@ -206,31 +235,6 @@ func (item *Item) fillPlaceholder(live *unstructured.Unstructured) {
 	}
 }
 
-// reserveVolume lets a retained volume accept the new claim.
-func (a *Applier) reserveVolume(ctx context.Context, item *Item) error {
-	if item.volume.Name == "" || item.live != nil {
-		return nil
-	}
-	volume, err := a.Client.Get(ctx, item.volume, "v1")
-	if err != nil {
-		return err
-	}
-	if volume == nil || !item.mayBind(volume) {
-		return fmt.Errorf("its volume %s has just been deleted or taken", item.volume.Name)
-	}
-	// The claim with the volume's UID may be a new one of the same name, which must keep it.
-	if current, err := a.Client.Get(ctx, item.Ref, "v1"); err != nil || current != nil {
-		return err
-	}
-	_, err = a.Client.Modify(ctx, item.volume, volume, "kubectl-kvorum",
-		func(volume *unstructured.Unstructured) {
-			if item.mayBind(volume) {
-				releaseByUID(volume)
-			}
-		})
-	return err
-}
-
 func (a *Applier) awaitEstablished(ctx context.Context, item *Item) error {
 	for began := time.Now(); time.Since(began) < a.Timeout; {
 		for _, condition := range listOf(item.live.Object, "status", "conditions") {
@@ -266,15 +270,15 @@ func (a *Applier) complete(ctx context.Context, item *Item) error {
 			_ = unstructured.SetNestedField(live.Object, wasSuspended, "spec", "suspend")
 		}
 	})
-	if err != nil {
-		return err
-	}
 	// A write takes over the fields that it changes, so the managers need one of their own. Without
 	// them, the next server-side apply of Helm or Flux would fail with a conflict.
-	err = a.update(ctx, item, func(live *unstructured.Unstructured) {
-		stored.RestoreManagers(live, replaceUIDs(a, item.original.GetManagedFields()), Manager)
-	})
-	if err != nil {
+	if err == nil {
+		err = a.update(ctx, item, func(live *unstructured.Unstructured) {
+			stored.RestoreManagers(live, replaceUIDs(a, item.original.GetManagedFields()), Manager)
+		})
+	}
+	isGone := apierrors.IsNotFound(err) || errors.Is(err, api.ErrDeleted)
+	if err != nil && !(isGone && item.expires()) {
 		return err
 	}
 	item.isComplete = true

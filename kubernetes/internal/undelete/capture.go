@@ -1,6 +1,7 @@
 package undelete
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,8 +18,7 @@ import (
 	"github.com/kvorum/kvorum/kubernetes/internal/stored"
 )
 
-// ErrNotDeleted is returned, wrapped, if the history has no deletion of an object.
-var ErrNotDeleted = errors.New("found no deletion")
+var errNotDeleted = errors.New("found no deletion")
 
 // earlierPeriod is how long before the deletion of a namespace other deletions are reported.
 const earlierPeriod = 5 * time.Minute
@@ -30,15 +30,74 @@ type Capture struct {
 	Revision int64 `json:"revision"`
 	// Moment tells the user why that revision was chosen.
 	Moment string `json:"moment"`
+	// IsEarlier is set if the objects may have changed between the revision and their deletion.
+	IsEarlier bool `json:"isEarlier,omitempty"`
 	// Notes are the user's hints for choosing another.
 	Notes []string `json:"notes,omitempty"`
 	// Values has the stored values by their keys. Encrypted ones stay encrypted.
 	Values map[string][]byte `json:"values"`
+
+	uid types.UID // of the root; empty if that is unreadable
 }
 
-// Locate returns a capture without values. If at is zero, it finds the last revision before the
+// CaptureAll returns the captures of some roots. liveUIDs has those that exist now. If at is zero,
+// each root is captured just before its own deletion. progress is called for each long step.
+func CaptureAll(
+	ctx context.Context, r *history.Reader, roots []stored.Ref, at moment.Moment,
+	liveUIDs map[stored.Ref]types.UID, progress func(format string, args ...any),
+) (captures []*Capture, _ error) {
+	var located []*Capture
+	var notDeleted error
+	for _, root := range roots {
+		progress("Finding the deletion of %v", root)
+		c, err := locate(ctx, r, root, at, liveUIDs[root])
+		switch {
+		case errors.Is(err, errNotDeleted) && liveUIDs[root] != "":
+			// A manifest can have objects that were not deleted.
+			notDeleted = fmt.Errorf("%w, and it exists: to take back a change, use \"kubectl kvorum "+
+				"revert\"; to bring back deleted dependents or contents, add --at", err)
+		case errors.Is(err, errNotDeleted):
+			return nil, fmt.Errorf("%w: check the name and the namespace with \"kubectl kvorum "+
+				"deleted -A\", or specify a --snapshot from before the deletion", err)
+		case err != nil:
+			return nil, err
+		default:
+			located = append(located, c)
+		}
+	}
+	if len(located) == 0 {
+		return nil, notDeleted
+	}
+	slices.SortStableFunc(located, func(a, b *Capture) int { return cmp.Compare(a.Revision, b.Revision) })
+	latest := located[len(located)-1].Revision
+	covered := map[types.UID]bool{}
+	for _, c := range located {
+		if uid := liveUIDs[c.Root]; uid != "" && c.Revision < latest {
+			// An object that had returned before the last deletion was lost in another accident.
+			then, err := r.Object(ctx, latest, c.Root)
+			if err != nil {
+				return nil, err
+			}
+			if then != nil && then.GetUID() == uid {
+				continue
+			}
+		}
+		// The earliest deletion often includes the others, which then need no reading.
+		if covered[c.uid] {
+			continue
+		}
+		progress("Reading %v and its dependents", c.Root)
+		if err := c.fill(ctx, r, covered); err != nil {
+			return nil, err
+		}
+		captures = append(captures, c)
+	}
+	return captures, nil
+}
+
+// locate returns a capture without values. If at is zero, it finds the last revision before the
 // deletion of root. liveUID is that of the object that has root's name now, if there is one.
-func Locate(
+func locate(
 	ctx context.Context, r *history.Reader, root stored.Ref, at moment.Moment, liveUID types.UID,
 ) (*Capture, error) {
 	revision, err := r.Source.Revision(ctx, at)
@@ -51,15 +110,19 @@ func Locate(
 	}
 	isIntact := o != nil && !stored.IsTerminating(o)
 	c := &Capture{Root: root, Revision: revision}
+	if isIntact {
+		c.uid = o.GetUID()
+	}
 	switch {
 	case !at.IsZero() && !isIntact:
 		return nil, fmt.Errorf("%v did not exist at revision %d, or was already being deleted: omit "+
 			"--at, or choose a moment with \"kubectl kvorum history\"", root, revision)
 	case !at.IsZero():
-		c.Moment = "as requested"
+		c.Moment, c.IsEarlier = "as requested", true
 		return c, nil
 	case isIntact && o.GetUID() != liveUID:
-		c.Moment = "the latest one in the source" // a snapshot from before the deletion
+		// The source is a snapshot from before the deletion.
+		c.Moment, c.IsEarlier = "the latest one in the source", true
 		return c, nil
 	}
 	// A deletion can take many writes, and the values are intact only before the first.
@@ -71,12 +134,19 @@ func Locate(
 		return nil, err
 	}
 	if len(events) == 0 {
-		return nil, fmt.Errorf("%w of %v%s", ErrNotDeleted, root, parenthesize(gaps))
+		return nil, fmt.Errorf("%w of %v%s", errNotDeleted, root, parenthesize(gaps.After(0)))
 	}
 	deletion := events[len(events)-1]
 	c.Revision, c.Moment = deletion.Revision-1, "just before its deletion"
+	c.uid = ""
+	if deletion.Err == nil {
+		c.uid = deletion.Before.GetUID()
+	}
 	if !deletion.Time.IsZero() {
 		c.Moment += " at " + deletion.Time.Local().Format(time.RFC3339)
+	}
+	for _, gap := range gaps.After(deletion.Revision) {
+		c.Notes = append(c.Notes, "It may have been deleted again later, because "+gap+".")
 	}
 	if len(events) > 1 {
 		c.Notes = append(c.Notes, fmt.Sprintf("It was also deleted earlier. To restore what it had "+
@@ -115,8 +185,9 @@ func (c *Capture) noteEarlierDeletions(ctx context.Context, r *history.Reader, a
 	return err
 }
 
-// Fill reads the values of the root and of all that its deletion has deleted.
-func (c *Capture) Fill(ctx context.Context, r *history.Reader) error {
+// fill reads the values of the root and of all that its deletion has deleted, and adds their UIDs to
+// covered.
+func (c *Capture) fill(ctx context.Context, r *history.Reader, covered map[types.UID]bool) error {
 	values, err := r.Values(ctx, c.Revision, history.Selection{c.Root})
 	if err != nil {
 		return err
@@ -145,6 +216,9 @@ func (c *Capture) Fill(ctx context.Context, r *history.Reader) error {
 	for ref, value := range values {
 		if members[ref] || known.unreadable[ref] != nil {
 			c.Values[r.Codec.Layout.Key(ref)] = value
+		}
+		if o := known.objects[ref]; members[ref] && o != nil {
+			covered[o.GetUID()] = true
 		}
 	}
 	return nil

@@ -3,6 +3,7 @@ package undelete
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -15,37 +16,40 @@ type Contents struct {
 	objects map[stored.Ref]*stored.Object
 	// unreadable has the objects that cannot be decoded, whose owners are therefore unknown.
 	unreadable map[stored.Ref]error
+	// isEarlier is set if that of a capture is.
+	isEarlier bool
 }
 
 func newContents() *Contents {
 	return &Contents{objects: map[stored.Ref]*stored.Object{}, unreadable: map[stored.Ref]error{}}
 }
 
-// Decode returns the objects of some captures. If several have an object, the earliest counts,
-// because the later ones may show it half deleted.
+// Decode returns the objects of some captures.
 func Decode(ctx context.Context, codec *stored.Codec, captures []*Capture) *Contents {
-	values := map[stored.Ref][]byte{}
-	latestFirst := func(a, b *Capture) int { return cmp.Compare(b.Revision, a.Revision) }
-	for _, c := range slices.SortedFunc(slices.Values(captures), latestFirst) {
+	all := newContents()
+	byRevision := func(a, b *Capture) int { return cmp.Compare(a.Revision, b.Revision) }
+	for _, c := range slices.SortedFunc(slices.Values(captures), byRevision) {
+		values := map[stored.Ref][]byte{}
 		for key, value := range c.Values {
 			if ref, ok := codec.Layout.Parse(key); ok {
 				values[ref] = value
 			}
 		}
-	}
-	all := newContents()
-	all.decode(ctx, codec, values)
-	// A saved capture can hold objects that were unreadable then, and now prove to be unrelated.
-	selected := newContents()
-	selected.unreadable = all.unreadable
-	for _, c := range captures {
-		for ref := range all.dependentsOf(c.Root) {
-			if o := all.objects[ref]; o != nil {
-				selected.objects[ref] = o
+		one := newContents()
+		one.decode(ctx, codec, values)
+		maps.Copy(all.unreadable, one.unreadable)
+		all.isEarlier = all.isEarlier || c.IsEarlier
+		// A saved capture can hold objects that were unreadable then, and now prove to be unrelated.
+		for ref := range one.dependentsOf(c.Root) {
+			// A later capture may show the same object half deleted, but has the newer successor.
+			o, earlier := one.objects[ref], all.objects[ref]
+			if o != nil && (earlier == nil || earlier.GetUID() != o.GetUID()) {
+				all.objects[ref] = o
 			}
 		}
 	}
-	return selected
+	maps.DeleteFunc(all.unreadable, func(ref stored.Ref, _ error) bool { return all.objects[ref] != nil })
+	return all
 }
 
 func (c *Contents) decode(ctx context.Context, codec *stored.Codec, values map[stored.Ref][]byte) {
@@ -71,7 +75,7 @@ func (c *Contents) dependentsOf(root stored.Ref) map[stored.Ref]bool {
 		for _, owner := range o.GetOwnerReferences() {
 			byOwner[owner.UID] = append(byOwner[owner.UID], ref)
 		}
-		for _, container := range ref.Containers() {
+		for _, container := range append(ref.Containers(), implicitOwners(o)...) {
 			byContainer[container] = append(byContainer[container], ref)
 		}
 	}
@@ -88,4 +92,18 @@ func (c *Contents) dependentsOf(root stored.Ref) map[stored.Ref]bool {
 		}
 	}
 	return found
+}
+
+// implicitOwners returns the objects whose controllers delete o with them, without a reference.
+func implicitOwners(o *stored.Object) []stored.Ref {
+	owner := o.Ref
+	switch account := o.GetAnnotations()["kubernetes.io/service-account.name"]; {
+	case o.Ref.Resource.String() == "endpoints":
+		owner.Resource = services
+	case o.Ref.Resource == stored.Secrets && account != "":
+		owner.Resource.Resource, owner.Name = "serviceaccounts", account
+	default:
+		return nil
+	}
+	return []stored.Ref{owner}
 }

@@ -39,6 +39,8 @@ type Item struct {
 	Err error
 	// Notes describe how the object differs from the deleted one.
 	Notes []string
+	// LacksVolume is set for a claim whose volume is gone.
+	LacksVolume bool
 
 	original *stored.Object // nil if it is unreadable
 	// desired is what is created: the original without what the server and controllers assign.
@@ -52,6 +54,8 @@ type Item struct {
 	// wave orders the creation. Those of one wave are concurrent.
 	wave       int
 	isComplete bool
+	// isEarlier is that of the capture.
+	isEarlier bool
 }
 
 // Plan lists what an undelete does.
@@ -68,8 +72,13 @@ type Plan struct {
 func NewPlan(c *Contents, s *Survey) *Plan {
 	p := &Plan{uids: map[types.UID]types.UID{}, byUID: map[types.UID]*Item{}}
 	for ref, err := range c.unreadable {
-		if s.live[ref] == nil {
+		namespace := c.objects[stored.NamespaceRef(ref.Namespace)]
+		switch {
+		case s.live[ref] == nil:
 			p.Items = append(p.Items, &Item{Ref: ref, Action: Skipped, Err: err})
+		case namespace != nil && !isSameAndIntact(s.live[namespace.Ref], namespace.GetUID()):
+			err = fmt.Errorf("a new object has its name, and may differ, but %w", err)
+			p.Items = append(p.Items, &Item{Ref: ref, Action: Exists, Err: err})
 		}
 	}
 	for ref, o := range c.objects {
@@ -120,8 +129,9 @@ func (p *Plan) decide(item *Item, c *Contents, s *Survey) {
 	case item.live != nil && (item.Err != nil || !item.mayComplete(item.live)):
 		item.Err, item.Notes = nil, nil
 		p.keep(item)
-	case errors.Is(item.Err, errFinished) && len(item.original.GetOwnerReferences()) > 0:
-		item.Action, item.Err = Rebuilt, nil // it is only a record of its owner's work
+	case errors.Is(item.Err, errFinished):
+		item.note("is skipped, because %v", item.Err)
+		item.Action, item.Err = Skipped, nil // nothing can be done about it
 	case item.Err != nil:
 		item.Action = Skipped
 	}
@@ -146,9 +156,20 @@ func (p *Plan) keep(item *Item) {
 	if item.live.GetUID() == item.original.GetUID() {
 		return // it was never deleted
 	}
-	if paths := p.differences(item); len(paths) > 0 {
+	paths := p.differences(item)
+	switch {
+	case len(paths) == 0:
+	case item.holdsData():
+		// It may be a generated password or an empty volume, and the plan the last copy of the old.
+		item.Err = fmt.Errorf("a new object has its name, and differs in %s: the old one returns only "+
+			"if you delete that", fields.Summary(paths))
+	default:
 		item.note("a new object has its name and is kept, but differs in %s", fields.Summary(paths))
 	}
+}
+
+func (item *Item) holdsData() bool {
+	return item.Ref.Resource == stored.Secrets || item.Ref.Resource == stored.Claims
 }
 
 // differences returns the fields that the live object lacks, or in which it has other values.
@@ -211,8 +232,12 @@ const (
 	// passiveWave has the objects that start nothing. It includes the network policies, and what a
 	// controller would otherwise generate again, such as a password.
 	passiveWave
-	// policyWave has what applies to new pods, but could reject an object that is older than it.
-	policyWave
+	// customWave has the custom resources that own nothing, which may be policies for pods.
+	customWave
+	// podWave has the pods without a controller. They have been admitted before, and a LimitRange
+	// could now alter or reject them.
+	podWave
+	limitWave
 	// workloadWave is followed by one wave for each level of ownership.
 	workloadWave
 	// lastWave has what could reject other objects, or needs them to exist.
@@ -233,8 +258,10 @@ func (item *Item) assignWave(path []*Item) int {
 		"roles.rbac.authorization.k8s.io", "clusterroles.rbac.authorization.k8s.io":
 		wave = identityWave
 	case "limitranges":
-		wave = policyWave
-	case "pods", "replicationcontrollers", "replicasets.apps", "deployments.apps",
+		wave = limitWave
+	case "pods":
+		wave = podWave
+	case "replicationcontrollers", "replicasets.apps", "deployments.apps",
 		"statefulsets.apps", "daemonsets.apps", "jobs.batch", "cronjobs.batch":
 		wave, hasController = workloadWave, true
 	case "resourcequotas", "horizontalpodautoscalers.autoscaling", "apiservices.apiregistration.k8s.io",
@@ -243,7 +270,7 @@ func (item *Item) assignWave(path []*Item) int {
 		wave = lastWave
 	default:
 		if stored.IsCustom(item.Ref.Resource) {
-			wave, hasController = policyWave, true
+			wave, hasController = customWave, true
 		}
 	}
 	for _, dependent := range item.dependents {

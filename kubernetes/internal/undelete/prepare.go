@@ -28,7 +28,7 @@ func (item *Item) prepare(c *Contents, s *Survey) error {
 	o := &unstructured.Unstructured{Object: fields.Intent(item.original.Object)}
 	o.SetGroupVersionKind(item.original.GroupVersionKind().GroupKind().WithVersion(version))
 	o.SetOwnerReferences(nil)
-	item.desired = o
+	item.desired, item.isEarlier = o, c.isEarlier
 	switch item.Ref.Resource.String() {
 	case "secrets":
 		item.prepareSecret()
@@ -37,12 +37,19 @@ func (item *Item) prepare(c *Contents, s *Survey) error {
 	case "persistentvolumeclaims":
 		item.prepareClaim(c, s)
 	case "persistentvolumes":
-		// A volume whose claim has another UID counts as released, and may then be erased.
-		releaseByUID(o)
+		item.prepareVolume(s)
 	case "pods":
 		return item.preparePod()
 	case "jobs.batch":
 		item.prepareJob()
+		if c.isEarlier && !isFinished(item.original) {
+			item.note("was unfinished at that moment, and continues even if it has finished since")
+		}
+	case "statefulsets.apps":
+		status := func(name string) string { return textOf(item.original.Object, "status", name) }
+		if status("currentRevision") != status("updateRevision") {
+			item.note("was being updated, and all its pods start with the new template")
+		}
 	}
 	return nil
 }
@@ -103,60 +110,6 @@ func (item *Item) prepareService(s *Survey) {
 	if textOf(item.desired.Object, "spec", "type") == "LoadBalancer" {
 		item.note("its load balancer is created again, and may get another external address")
 	}
-}
-
-// volumeOf returns the volume of a claim. The name is empty for any other object.
-func volumeOf(o *stored.Object) stored.Ref {
-	if o.Ref.Resource != stored.Claims {
-		return stored.Ref{}
-	}
-	return stored.Ref{Resource: stored.Volumes, Name: textOf(o.Object, "spec", "volumeName")}
-}
-
-func (item *Item) prepareClaim(c *Contents, s *Survey) {
-	o := item.desired.Object
-	// With this annotation, a claim whose volume has another UID would count as lost.
-	fields.RemoveAnnotations(o, "pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller")
-	ref := volumeOf(item.original)
-	wasBound := textOf(item.original.Object, "status", "phase") == "Bound"
-	if !wasBound {
-		return
-	}
-	volume := s.live[ref]
-	switch {
-	case volume == nil && c.objects[ref] != nil:
-		item.volume = ref // it returns as well
-		return
-	case volume == nil || stored.IsTerminating(volume):
-		item.note("its volume %s has been deleted, so THE CONTENTS CANNOT COME BACK; the claim "+
-			"requests a new volume", ref.Name)
-	case !item.mayBind(volume):
-		item.note("its volume %s now belongs to another claim, so THE CONTENTS DO NOT COME BACK; "+
-			"the claim requests a new volume", ref.Name)
-	default:
-		item.volume = ref
-		isErased := textOf(volume.Object, "spec", "persistentVolumeReclaimPolicy") != "Retain"
-		if isErased && item.live == nil {
-			item.note("its volume %s is not retained, so its deletion may have begun: check the "+
-				"contents", ref.Name)
-		}
-		return
-	}
-	unstructured.RemoveNestedField(o, "spec", "volumeName")
-	fields.RemoveAnnotations(o, "volume.kubernetes.io/selected-node")
-}
-
-// mayBind reports whether a volume is free, or still reserved for the claim.
-func (item *Item) mayBind(volume *unstructured.Unstructured) bool {
-	claim := func(name string) string { return textOf(volume.Object, "spec", "claimRef", name) }
-	return claim("name") == "" ||
-		(claim("namespace") == item.Ref.Namespace && claim("name") == item.Ref.Name)
-}
-
-// releaseByUID keeps a volume reserved for a claim of the same name, whatever its UID.
-func releaseByUID(volume *unstructured.Unstructured) {
-	unstructured.RemoveNestedField(volume.Object, "spec", "claimRef", "uid")
-	unstructured.RemoveNestedField(volume.Object, "spec", "claimRef", "resourceVersion")
 }
 
 func (item *Item) preparePod() error {

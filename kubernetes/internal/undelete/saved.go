@@ -1,6 +1,7 @@
 package undelete
 
 import (
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -9,6 +10,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
 )
 
 // SavedFile is the place where captures outlast an interruption, and the compaction that may follow.
@@ -19,6 +24,7 @@ const savedFormat = 1
 
 type savedContent struct {
 	Format   int        `json:"format"`
+	Cluster  types.UID  `json:"cluster"`
 	Captures []*Capture `json:"captures"`
 }
 
@@ -31,7 +37,7 @@ func SavedFileFor(identity string) (SavedFile, error) {
 }
 
 // Save replaces the file. Only its owner can read it, because it can hold Secrets.
-func (f SavedFile) Save(captures []*Capture) error {
+func (f SavedFile) Save(cluster types.UID, captures []*Capture) error {
 	if err := os.MkdirAll(filepath.Dir(string(f)), 0o700); err != nil {
 		return err
 	}
@@ -39,7 +45,7 @@ func (f SavedFile) Save(captures []*Capture) error {
 	if err != nil {
 		return err
 	}
-	err = json.NewEncoder(file).Encode(savedContent{Format: savedFormat, Captures: captures})
+	err = json.NewEncoder(file).Encode(savedContent{Format: savedFormat, Cluster: cluster, Captures: captures})
 	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
 		return errors.Join(err, os.Remove(f.temporary()))
 	}
@@ -47,7 +53,7 @@ func (f SavedFile) Save(captures []*Capture) error {
 }
 
 // Load returns the saved captures, or none if there is no file.
-func (f SavedFile) Load() ([]*Capture, error) {
+func (f SavedFile) Load(cluster types.UID) ([]*Capture, error) {
 	data, err := os.ReadFile(string(f))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -59,7 +65,33 @@ func (f SavedFile) Load() ([]*Capture, error) {
 	if err := json.Unmarshal(data, &content); err != nil || content.Format != savedFormat {
 		return nil, fmt.Errorf("the saved plan %s is corrupt, or from a later release", f)
 	}
+	if content.Cluster != cluster {
+		return nil, fmt.Errorf("the saved plan %s belongs to another cluster: check --context", f)
+	}
 	return content.Captures, nil
+}
+
+// IsRecent reports whether the file was written within a day. An older one is more likely to be left
+// over from another accident.
+func (f SavedFile) IsRecent() bool {
+	info, err := os.Stat(string(f))
+	return err == nil && time.Since(info.ModTime()).Abs() < 24*time.Hour
+}
+
+// SetAside renames the file, so that Save does not replace it.
+func (f SavedFile) SetAside() (SavedFile, error) {
+	name := strings.TrimSuffix(string(f), ".json") + "-" + rand.Text()[:8] + ".json"
+	return SavedFile(name), os.Rename(string(f), name)
+}
+
+// IsSuperseded reports whether the history has a later deletion than a saved capture. The saved one
+// may still be the only copy of some objects.
+func IsSuperseded(saved, current []*Capture) bool {
+	return slices.ContainsFunc(saved, func(old *Capture) bool {
+		return slices.ContainsFunc(current, func(c *Capture) bool {
+			return c.Root == old.Root && c.Revision != old.Revision
+		})
+	})
 }
 
 // Merge adds the saved captures whose deletions the history no longer has to the current ones.

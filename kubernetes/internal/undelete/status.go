@@ -3,6 +3,7 @@ package undelete
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -35,8 +36,38 @@ func (a *Applier) statusOf(item *Item) map[string]any {
 	}
 	if item.isJob() {
 		forgetPods(status)
+		addInterimConditions(status)
+	}
+	if item.isJob() && !isFinished(item.original) {
+		delete(status, "startTime") // its deadline must not count the time that it was deleted
+	}
+	if item.isEarlier && item.Ref.Resource.String() == "cronjobs.batch" {
+		delete(status, "lastScheduleTime") // it would repeat a run that came after the moment
 	}
 	return status
+}
+
+// interimConditions maps the final conditions of a Job to those that must precede them.
+var interimConditions = map[any]string{"Complete": "SuccessCriteriaMet", "Failed": "FailureTarget"}
+
+func isFinished(job *stored.Object) bool {
+	return slices.ContainsFunc(listOf(job.Object, "status", "conditions"), func(c map[string]any) bool {
+		return interimConditions[c["type"]] != "" && c["status"] == "True"
+	})
+}
+
+// addInterimConditions makes the status of a Job that finished before Kubernetes 1.31 valid.
+func addInterimConditions(status map[string]any) {
+	conditions := listOf(status, "conditions")
+	for _, final := range conditions {
+		name := interimConditions[final["type"]]
+		isPresent := slices.ContainsFunc(conditions, func(c map[string]any) bool { return c["type"] == name })
+		if name != "" && final["status"] == "True" && !isPresent {
+			interim := maps.Clone(final)
+			interim["type"] = name
+			status["conditions"] = append([]any{interim}, status["conditions"].([]any)...)
+		}
+	}
 }
 
 // forgetPods keeps only the results of a Job's pods, which do not return.

@@ -49,8 +49,8 @@ func NewSurvey(ctx context.Context, client *api.Client, c *Contents) (*Survey, e
 		for _, container := range ref.Containers() {
 			versions[container] = "v1"
 		}
-		if volume := volumeOf(o); volume.Name != "" {
-			versions[volume] = "v1"
+		if counterpart := counterpartOf(o); counterpart.Name != "" {
+			versions[counterpart] = "v1"
 		}
 	}
 	if err := s.findOwners(ctx, client, c, versions); err != nil {

@@ -49,9 +49,14 @@ func (a *Applier) Verify(ctx context.Context, period time.Duration) error {
 	})
 }
 
+// expires reports whether Kubernetes deletes the object some time after it has finished.
+func (item *Item) expires() bool {
+	ttl := fields.Lookup(item.desired.Object, fields.Path{"spec", "ttlSecondsAfterFinished"})
+	return item.isJob() && ttl != nil
+}
+
 func (item *Item) recordDisappearance() {
-	expires := fields.Lookup(item.desired.Object, fields.Path{"spec", "ttlSecondsAfterFinished"})
-	if item.isJob() && expires != nil {
+	if item.expires() {
 		item.note("has been deleted again after its ttlSecondsAfterFinished")
 		return
 	}
