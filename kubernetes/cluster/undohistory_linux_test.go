@@ -8,6 +8,9 @@ import (
 	"testing"
 )
 
+// statusDifferent is the exit status of a diff that finds changes, as in kubectl.
+const statusDifferent = 1
+
 // TestReadHistory runs the commands that only read, for every stored encoding.
 func TestReadHistory(t *testing.T) {
 	for name, e := range encodings {
@@ -54,7 +57,7 @@ func (u *undoPlane) checkHistory(resource, manifest, keyPrefix, valuePrefix stri
 	out, _ = u.runPlugin(0, "deleted", "-n", "shop")
 	u.checkMentions(out, name)
 	u.checkOmits(out, "survivor")
-	out, _ = u.runPlugin(0, "diff", resource, name, "-n", "shop",
+	out, _ = u.runPlugin(statusDifferent, "diff", resource, name, "-n", "shop",
 		"--from", first.GetResourceVersion(), "--to", second.GetResourceVersion())
 	for prefix, value := range map[string]string{"-": "before", "+": "after"} {
 		if !slices.ContainsFunc(strings.Split(out, "\n"), func(line string) bool {
@@ -89,7 +92,11 @@ func (u *undoPlane) checkSecretIsHidden() {
 		{"deleted", "secrets", "-n", "shop", "-o", "json"},
 		{"undelete", "secret", "credentials", "-n", "shop", "--dry-run"},
 	} {
-		stdout, stderr := u.runPlugin(0, args...)
+		status := 0
+		if args[0] == "diff" {
+			status = statusDifferent
+		}
+		stdout, stderr := u.runPlugin(status, args...)
 		u.checkOmits(stdout+stderr, slices.Concat(plain, encoded)...)
 		if stdout == "" {
 			u.t.Errorf("%s printed nothing", args[0])
@@ -97,6 +104,6 @@ func (u *undoPlane) checkSecretIsHidden() {
 	}
 	out, _ := u.runPlugin(0, append(get, "--show-secrets")...)
 	u.checkMentions(out, encoded[1])
-	out, _ = u.runPlugin(0, append(diff, "--show-secrets")...)
+	out, _ = u.runPlugin(statusDifferent, append(diff, "--show-secrets")...)
 	u.checkMentions(out, encoded...)
 }
