@@ -89,7 +89,8 @@ func (c *fakeCluster) write(name, content string) string {
 func refOf(name string) stored.Ref {
 	kind, name, _ := strings.Cut(name, " ")
 	namespace, name, _ := strings.Cut(name, "/")
-	return stored.Ref{Resource: schema.ParseGroupResource(kinds[kind]), Namespace: namespace, Name: name}
+	return stored.Ref{Resource: schema.ParseGroupResource(kinds[kind]), Namespace: namespace,
+		Name: name}
 }
 
 // apply writes objects, each given as "Kind NAMESPACE/NAME[ < OWNER][: FIELDS]".
@@ -117,18 +118,23 @@ func (c *fakeCluster) apply(manager string, lines ...string) {
 func (c *fakeCluster) store(ref stored.Ref, o *unstructured.Unstructured, manager string) {
 	old := cmp.Or(c.objects[ref], &unstructured.Unstructured{})
 	revision := len(c.revisions) + 2
-	o.SetUID(cmp.Or(old.GetUID(), types.UID(fmt.Sprintf("%08d-0000-0000-0000-000000000000", revision))))
+	o.SetUID(cmp.Or(old.GetUID(),
+		types.UID(fmt.Sprintf("%08d-0000-0000-0000-000000000000", revision))))
 	o.SetResourceVersion(fmt.Sprint(revision))
 	entries := o.GetManagedFields()
 	if len(entries) == 0 {
 		entries = old.GetManagedFields()
 	}
-	entries = slices.DeleteFunc(entries, func(m metav1.ManagedFieldsEntry) bool { return m.Manager == "" })
+	entries = slices.DeleteFunc(entries, func(m metav1.ManagedFieldsEntry) bool {
+		return m.Manager == ""
+	})
 	identity := []string{"apiVersion", "kind", "metadata.name", "metadata.namespace"}
 	changed := slices.DeleteFunc(fields.Changed(fields.Intent(old.Object), fields.Intent(o.Object)),
 		func(p fields.Path) bool { return slices.Contains(identity, p.String()) })
 	if len(changed) > 0 {
-		entries = slices.DeleteFunc(entries, func(m metav1.ManagedFieldsEntry) bool { return m.Manager == manager })
+		entries = slices.DeleteFunc(entries, func(m metav1.ManagedFieldsEntry) bool {
+			return m.Manager == manager
+		})
 		entries = append(entries, metav1.ManagedFieldsEntry{
 			Manager: manager, Operation: "Update", Time: new(metav1.Unix(int64(revision), 0)),
 		})
@@ -148,7 +154,8 @@ func (c *fakeCluster) record(ref stored.Ref, value []byte) {
 	if value != nil {
 		kv.Value, kv.CreateRevision, kv.ModRevision, kv.Version = value, 2, revision, 1
 	}
-	c.revisions = append(c.revisions, etcdsnap.Revision{Main: revision, Tombstone: value == nil, KV: kv})
+	c.revisions = append(c.revisions,
+		etcdsnap.Revision{Main: revision, Tombstone: value == nil, KV: kv})
 }
 
 // delete deletes an object in two steps, with its contents and dependents in between.
@@ -158,7 +165,8 @@ func (c *fakeCluster) delete(root stored.Ref) {
 	c.store(root, terminating, "")
 	for _, ref := range slices.SortedFunc(maps.Keys(c.objects), stored.Ref.Compare) {
 		o := c.objects[ref]
-		if o != nil && (slices.Contains(ref.Containers(), root) || metav1.IsControlledBy(o, terminating)) {
+		if o != nil && (slices.Contains(ref.Containers(), root) ||
+			metav1.IsControlledBy(o, terminating)) {
 			c.delete(ref)
 		}
 	}
@@ -168,12 +176,13 @@ func (c *fakeCluster) delete(root stored.Ref) {
 
 // run runs the plugin with a snapshot of the history, and returns its status and output.
 func (c *fakeCluster) run(ctx context.Context, line string) (int, string) {
-	w, err := etcdsnap.Prepare(etcdsnap.State{Compacted: c.compacted, Revisions: func(visit func(etcdsnap.Revision) error) error {
-		for _, r := range c.revisions {
-			c.must(visit(r))
-		}
-		return nil
-	}})
+	w, err := etcdsnap.Prepare(etcdsnap.State{Compacted: c.compacted,
+		Revisions: func(visit func(etcdsnap.Revision) error) error {
+			for _, r := range c.revisions {
+				c.must(visit(r))
+			}
+			return nil
+		}})
 	c.must(err)
 	var file, out bytes.Buffer
 	_, err = w.WriteTo(&file)
@@ -280,7 +289,9 @@ func discoveryOf(group string) (list metav1.APIResourceList) {
 	return list
 }
 
-func (c *fakeCluster) serveWrite(r *http.Request, ref stored.Ref, subresource string, body []byte) any {
+func (c *fakeCluster) serveWrite(
+	r *http.Request, ref stored.Ref, subresource string, body []byte,
+) any {
 	o := &unstructured.Unstructured{}
 	_ = o.UnmarshalJSON(body) // a deletion has no object
 	ref.Name = cmp.Or(ref.Name, o.GetName())

@@ -83,7 +83,8 @@ func (s *selector) readManifests(name string) (objects []*unstructured.Unstructu
 		if !slices.Contains([]string{".json", ".yaml", ".yml"}, filepath.Ext(entry.Name())) {
 			continue
 		}
-		more, err := parseManifests(bounded.ReadFile(filepath.Join(name, entry.Name()), maxManifestBytes))
+		path := filepath.Join(name, entry.Name())
+		more, err := parseManifests(bounded.ReadFile(path, maxManifestBytes))
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", entry.Name(), err)
 		}

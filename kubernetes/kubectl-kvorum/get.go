@@ -36,7 +36,9 @@ type unreadable struct {
 	err   error
 }
 
-func (s *session) stateAt(ctx context.Context, selection history.Selection, at moment.Moment) (*state, error) {
+func (s *session) stateAt(
+	ctx context.Context, selection history.Selection, at moment.Moment,
+) (*state, error) {
 	r, err := s.reader(ctx)
 	if err != nil {
 		return nil, err
@@ -112,7 +114,8 @@ type, print the namespace with all its objects.`,
 	}
 	flags := cmd.Flags()
 	flags.Var(&at, "at", "the `moment` (default: the latest one in the source)")
-	flags.StringVarP(&format, "output", "o", "yaml", "output `format`: yaml, json, name or jsonpath=TEMPLATE")
+	flags.StringVarP(&format, "output", "o", "yaml",
+		"output `format`: yaml, json, name or jsonpath=TEMPLATE")
 	flags.BoolVar(&showManagers, "show-managed-fields", false, "include metadata.managedFields")
 	addSecretsFlag(flags, &showSecrets)
 	selector.addNamespacesFlag(flags)
@@ -139,7 +142,8 @@ func printerFor(format string) (printers.ResourcePrinter, error) {
 		}
 		return printer, nil
 	}
-	return nil, usage.Errorf("invalid --output %q: expected yaml, json, name or jsonpath=TEMPLATE", format)
+	return nil, usage.Errorf("invalid --output %q: expected yaml, json, name or jsonpath=TEMPLATE",
+		format)
 }
 
 func (s *session) printObjects(
@@ -218,12 +222,16 @@ As with "kubectl diff", the exit status is 1 if there are differences.`,
 }
 
 func (s *session) printDiffs(selection history.Selection, a, b *state, showSecrets bool) error {
-	refs := slices.Concat(slices.Collect(maps.Keys(a.objects)), slices.Collect(maps.Keys(b.objects)),
-		slices.Collect(maps.Keys(a.unreadable)), slices.Collect(maps.Keys(b.unreadable)))
+	var refs []stored.Ref
+	for _, st := range []*state{a, b} {
+		refs = slices.AppendSeq(refs, maps.Keys(st.objects))
+		refs = slices.AppendSeq(refs, maps.Keys(st.unreadable))
+	}
 	slices.SortFunc(refs, stored.Ref.Compare)
 	for _, ref := range selection {
 		if ref.Name != "" && !a.has(ref) && !b.has(ref) {
-			return fmt.Errorf("%v existed at neither revision %d nor %d", ref, a.revision, b.revision)
+			return fmt.Errorf("%v existed at neither revision %d nor %d", ref, a.revision,
+				b.revision)
 		}
 	}
 	labels := [2]string{fmt.Sprint("revision ", a.revision), fmt.Sprint("revision ", b.revision)}
@@ -240,8 +248,8 @@ func (s *session) printDiffs(selection history.Selection, a, b *state, showSecre
 		if cmp.Or(before, after).IsRebuilt() && selection[selection.Index(ref)].Resource.Empty() {
 			continue
 		}
-		differs, err := printDiff(s.out, ref, labels, [2]map[string]any{a.content(ref), b.content(ref)},
-			showSecrets)
+		objects := [2]map[string]any{a.content(ref), b.content(ref)}
+		differs, err := printDiff(s.out, ref, labels, objects, showSecrets)
 		if err != nil {
 			return err
 		}

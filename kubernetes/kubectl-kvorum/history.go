@@ -35,7 +35,9 @@ func (s *selector) addNamespacesFlag(flags *pflag.FlagSet) {
 		"select all namespaces, and the cluster-scoped objects")
 }
 
-func (l *eventLister) query(cmd *cobra.Command, args []string) (*history.Reader, history.Query, error) {
+func (l *eventLister) query(
+	cmd *cobra.Command, args []string,
+) (*history.Reader, history.Query, error) {
 	selection, err := l.selection(cmd.Context(), args)
 	if err != nil {
 		return nil, history.Query{}, err
@@ -84,7 +86,9 @@ func cellsOf(e *history.Event, more ...string) []string {
 }
 
 // print writes a list. The table has a heading and one line for each row.
-func (l *eventLister) print(what string, rows []eventRow, table *terminal.Table, gaps []string) error {
+func (l *eventLister) print(
+	what string, rows []eventRow, table *terminal.Table, gaps []string,
+) error {
 	l.warn(gaps...)
 	for _, row := range rows {
 		if row.Unreadable != "" {
@@ -99,8 +103,8 @@ func (l *eventLister) print(what string, rows []eventRow, table *terminal.Table,
 		})
 	}
 	if len(rows) == 0 {
-		fmt.Fprintf(l.errOut, "No %s found since %s. Use --since, -n or -A to search further.\n", what,
-			l.since.Text)
+		fmt.Fprintf(l.errOut, "No %s found since %s. Use --since, -n or -A to search further.\n",
+			what, l.since.Text)
 		return nil
 	}
 	table.Print(l.out)

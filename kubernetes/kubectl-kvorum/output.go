@@ -54,7 +54,8 @@ func addSecretsFlag(flags *pflag.FlagSet, show *bool) {
 }
 
 // hideSecret replaces the contents of a Secret, and marks the values that differ from those in
-// other, which may be nil. The replacement is not base64, so the output cannot be applied by mistake.
+// other, which may be nil. The replacement is not base64, so the output cannot be applied by
+// mistake.
 func hideSecret(ref stored.Ref, o, other map[string]any, mark string) map[string]any {
 	if ref.Resource != stored.Secrets || o == nil {
 		return o
@@ -65,7 +66,8 @@ func hideSecret(ref stored.Ref, o, other map[string]any, mark string) map[string
 		values, _ := fields.Lookup(hidden, path).(map[string]any)
 		for name, value := range values {
 			values[name] = "<hidden>"
-			if theirs := fields.Lookup(other, append(path, name)); theirs != nil && theirs != value {
+			theirs := fields.Lookup(other, append(path, name))
+			if theirs != nil && theirs != value {
 				values[name] = "<hidden, " + mark + ">"
 			}
 		}

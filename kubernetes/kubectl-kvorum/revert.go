@@ -91,7 +91,8 @@ func (r *reverter) run(ctx context.Context, args []string) error {
 		return r.report(items)
 	}
 	_ = r.report(items) // the user sees what is left before confirming; the result comes later
-	if err := r.confirm(ctx, fmt.Sprintf("This changes %s in %s.", objects, cluster.host)); err != nil {
+	question := fmt.Sprintf("This changes %s in %s.", objects, cluster.host)
+	if err := r.confirm(ctx, question); err != nil {
 		return err
 	}
 	revert.Apply(ctx, cluster.Client, items)
@@ -116,17 +117,19 @@ func (r *reverter) find(
 	case err != nil:
 		return nil, err
 	case r.snapshot != "" && r.to.IsZero():
-		return nil, usage.Errorf("the last apply in a snapshot may be a good one: specify --to=%d for "+
-			"the state of the snapshot, or an earlier revision from \"kubectl kvorum history\"", revision)
+		return nil, usage.Errorf("the last apply in a snapshot may be a good one: specify --to=%d "+
+			"for the state of the snapshot, or an earlier revision from \"kubectl kvorum history\"",
+			revision)
 	case r.snapshot != "":
 		r.progress.End()
-		fmt.Fprintf(r.out, "Returning the objects to revision %d. Newer objects are kept unless you "+
-			"name them.\n", revision)
+		fmt.Fprintf(r.out, "Returning the objects to revision %d. Newer objects are kept unless "+
+			"you name them.\n", revision)
 		return revert.AsOf(ctx, past, selection, revision)
 	case !r.to.IsZero():
 		events, gaps, err := revert.Since(ctx, past, selection, revision)
 		if err == nil && len(gaps) > 0 {
-			err = fmt.Errorf("%s: specify a later moment, or a --snapshot", strings.Join(gaps, "; "))
+			err = fmt.Errorf("%s: specify a later moment, or a --snapshot",
+				strings.Join(gaps, "; "))
 		}
 		r.progress.End()
 		if err == nil {
@@ -149,7 +152,8 @@ func (r *reverter) find(
 		at = " at " + last.Time.Local().Format(time.RFC3339)
 	}
 	fmt.Fprintf(r.out, "Taking back the last change, by %s%s (revisions %d to %d).\n",
-		cmp.Or(last.Manager, first.Manager, "an unknown manager"), at, first.Revision, last.Revision)
+		cmp.Or(last.Manager, first.Manager, "an unknown manager"), at, first.Revision,
+		last.Revision)
 	return events, nil
 }
 

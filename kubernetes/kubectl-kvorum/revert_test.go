@@ -18,14 +18,16 @@ const manifest = `{apiVersion: v1, kind: ConfigMap, metadata: {name: cfg}}
 
 func TestRevertTakesBackOnlyTheLastApply(t *testing.T) {
 	c := newShop(t)
-	c.apply("kubectl", "ConfigMap shop/cfg: data: {a: good}", "Secret shop/key: data: {k: Z29vZA==}",
+	c.apply("kubectl", "ConfigMap shop/cfg: data: {a: good}",
+		"Secret shop/key: data: {k: Z29vZA==}",
 		"ConfigMap shop/untouched: data: {a: b}")
 	want := regexp.MustCompile(`.*untouched.*\n`).ReplaceAllString(c.dump(), "")
 	c.apply("kubectl", "ConfigMap shop/cfg: data: {b: bad}", "Secret shop/key: data: {k: YmFk}",
 		"Service shop/new: spec: {}")
 	c.apply("operator", "ConfigMap shop/untouched: data: {a: b}, metadata: {labels: {seen: x}}")
 	line := "revert -n shop --yes -f " + c.write("shop.yaml", manifest)
-	c.expect(0, line+" --dry-run", "- b: bad + a: good", "<hidden, after>", "!YmFk", "Would revert 3")
+	c.expect(0, line+" --dry-run", "- b: bad + a: good", "<hidden, after>", "!YmFk",
+		"Would revert 3")
 	c.expect(0, line, "Delete: services/new -n shop", "Reverted 3 objects")
 	c.expect(0, line, "nothing to change")
 	delete(c.objects, refOf("ConfigMap shop/untouched"))
@@ -37,7 +39,8 @@ func TestRevertTakesBackOnlyTheLastApply(t *testing.T) {
 func TestRevertKeepsDataAndLaterChanges(t *testing.T) {
 	c := newShop(t)
 	before := len(c.revisions) + 1
-	c.apply("kubectl", "PersistentVolumeClaim shop/more: spec: {}", "ConfigMap shop/made: data: {a: b}",
+	c.apply("kubectl", "PersistentVolumeClaim shop/more: spec: {}",
+		"ConfigMap shop/made: data: {a: b}",
 		"Widget shop/app: spec: {size: 4, color: red}")
 	c.apply("kube-controller-manager", "Widget shop/app: spec: {size: 9, color: red}",
 		"ConfigMap shop/derived: data: {a: b}")
@@ -54,5 +57,6 @@ func TestRevertToASnapshotFromBeforeTheApply(t *testing.T) {
 	c.apply("kubectl", "ConfigMap shop/cfg: data: {a: good}")
 	c.objects[refOf("ConfigMap shop/cfg")].Object["data"] = map[string]any{"a": "bad"}
 	c.expect(2, "revert cm cfg -n shop --yes --snapshot", "specify --to=14")
-	c.expect(0, "revert cm cfg -n shop --yes --snapshot --to=14", "- a: bad + a: good", "Reverted 1")
+	c.expect(0, "revert cm cfg -n shop --yes --snapshot --to=14", "- a: bad + a: good",
+		"Reverted 1")
 }

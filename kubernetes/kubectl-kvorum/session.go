@@ -156,7 +156,7 @@ func (s *session) reader(ctx context.Context) (*history.Reader, error) {
 
 func (s *session) openSource(ctx context.Context, layout stored.Layout) (source.Source, error) {
 	if s.snapshot != "" && s.servers != "" {
-		return nil, usage.Errorf("--snapshot and --etcd-servers are mutually exclusive: specify one")
+		return nil, usage.Errorf("--snapshot and --etcd-servers are mutually exclusive: omit one")
 	}
 	if s.snapshot != "" {
 		defer s.progress.ShowElapsed("Checking the snapshot")()
@@ -177,7 +177,8 @@ func (s *session) openSource(ctx context.Context, layout stored.Layout) (source.
 		CertFile:      flagOrEnv(s.certFile, "CERT"),
 		KeyFile:       flagOrEnv(s.keyFile, "KEY"),
 	}
-	if options.TrustedCAFile != "" || options.HasCertificate() || strings.Contains(servers, "s://") {
+	hasSecureScheme := strings.Contains(servers, "s://") // https or unixs
+	if options.TrustedCAFile != "" || options.HasCertificate() || hasSecureScheme {
 		newTLS, err := options.Client()
 		if err != nil {
 			return nil, usage.Errorf("--etcd-cafile, --etcd-certfile and --etcd-keyfile: %w", err)

@@ -54,8 +54,10 @@ func undeleteCommand(s *session) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	u.addFlags(flags)
-	flags.Var(&u.at, "at", "restore the objects of this `moment` (default: just before the deletion)")
-	flags.StringVar(&u.planFile, "plan", "", "restore the objects in this `file`, which an earlier run saved")
+	flags.Var(&u.at, "at",
+		"restore the objects of this `moment` (default: just before the deletion)")
+	flags.StringVar(&u.planFile, "plan", "",
+		"restore the objects in this `file`, which an earlier run saved")
 	flags.BoolVar(&u.isList, "list", false, "list each object of the plan")
 	flags.DurationVar(&u.timeout, "timeout", 2*time.Minute,
 		"how long to wait for a deletion in progress, a webhook or a volume")
@@ -95,13 +97,13 @@ func (u *undeleter) run(ctx context.Context, args []string) error {
 	}
 	u.printPlan(plan)
 	count := plan.Count(undelete.Restore)
+	objects := textutil.Pluralize(count, "object")
 	if u.isDryRun {
-		fmt.Fprintf(u.out, "Would restore %s (dry run).\n", textutil.Pluralize(count, "object"))
+		fmt.Fprintf(u.out, "Would restore %s (dry run).\n", objects)
 		return cmp.Or(failures(plan), lostVolumes(plan))
 	}
 	if count > 0 {
-		err := u.confirm(ctx, fmt.Sprintf("This creates %s in %s.", textutil.Pluralize(count, "object"),
-			u.cluster.host))
+		err := u.confirm(ctx, fmt.Sprintf("This creates %s in %s.", objects, u.cluster.host))
 		if err != nil {
 			return u.resumable(err)
 		}
@@ -139,12 +141,15 @@ func (u *undeleter) resumable(err error) error {
 }
 
 // retainVolumes saves the volumes that Kubernetes would erase once their claims are gone.
-func (u *undeleter) retainVolumes(ctx context.Context, volumes map[stored.Ref]*unstructured.Unstructured) error {
+func (u *undeleter) retainVolumes(
+	ctx context.Context, volumes map[stored.Ref]*unstructured.Unstructured,
+) error {
 	if len(volumes) == 0 {
 		return nil
 	}
 	count := textutil.Pluralize(len(volumes), "volume")
-	fmt.Fprintf(u.out, "The deletion is about to erase %s, which the reclaim policy Retain prevents.\n", count)
+	fmt.Fprintf(u.out, "The deletion is about to erase %s, which the reclaim policy Retain "+
+		"prevents.\n", count)
 	if u.isDryRun {
 		fmt.Fprintln(u.out, "RUN THE COMMAND WITHOUT --dry-run NOW to set it.")
 		return nil
@@ -155,7 +160,8 @@ func (u *undeleter) retainVolumes(ctx context.Context, volumes map[stored.Ref]*u
 	}
 	for _, ref := range slices.SortedFunc(maps.Keys(volumes), stored.Ref.Compare) {
 		if err := undelete.Retain(ctx, u.cluster.Client, ref, volumes[ref]); err != nil {
-			u.warn(fmt.Sprintf("failed to retain %v: %v", ref, err)) // the others may still be saved
+			// The others may still be saved.
+			u.warn(fmt.Sprintf("failed to retain %v: %v", ref, err))
 			continue
 		}
 		fmt.Fprintf(u.out, "Note: %v: now has the reclaim policy Retain, and keeps it\n", ref)
@@ -200,7 +206,9 @@ func (u *undeleter) plan(ctx context.Context, contents *undelete.Contents) (*und
 }
 
 func (u *undeleter) printPlan(plan *undelete.Plan) {
-	actions := []undelete.Action{undelete.Restore, undelete.Exists, undelete.Rebuilt, undelete.Skipped}
+	actions := []undelete.Action{
+		undelete.Restore, undelete.Exists, undelete.Rebuilt, undelete.Skipped,
+	}
 	printByKind(&u.undoer, actions, func(yield func(stored.Ref, undelete.Action) bool) {
 		for _, item := range plan.Items {
 			yield(item.Ref, item.Action)
@@ -270,7 +278,8 @@ func failures(plan *undelete.Plan) error {
 	if count == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s cannot be restored; the reasons are above", textutil.Pluralize(count, "object"))
+	return fmt.Errorf("%s cannot be restored; the reasons are above",
+		textutil.Pluralize(count, "object"))
 }
 
 // lostVolumes is a failure that a second run cannot repair.
@@ -284,7 +293,7 @@ func lostVolumes(plan *undelete.Plan) error {
 	if count == 0 {
 		return nil
 	}
-	return fmt.Errorf("the contents of %s cannot be restored. Each claim stays Pending until you create "+
-		"a volume of that name, for example from a backup. For an empty volume, delete the claim and "+
-		"apply its manifest again", textutil.Pluralize(count, "volume"))
+	return fmt.Errorf("the contents of %s cannot be restored. Each claim stays Pending until you "+
+		"create a volume of that name, for example from a backup. For an empty volume, delete the "+
+		"claim and apply its manifest again", textutil.Pluralize(count, "volume"))
 }

@@ -22,14 +22,15 @@ func newShop(t *testing.T) *fakeCluster {
 		"PersistentVolume /disk: spec: {persistentVolumeReclaimPolicy: Retain, "+
 			"claimRef: {namespace: shop, name: data}}",
 		"PersistentVolumeClaim shop/data: spec: {volumeName: disk}, status: {phase: Bound}",
-		"Service shop/web: spec: {clusterIP: 10.0.0.7, clusterIPs: [10.0.0.7], ports: [{nodePort: 30080}]}",
+		"Service shop/web: spec: {clusterIP: 10.0.0.7, clusterIPs: [10.0.0.7], ports: "+
+			"[{nodePort: 30080}]}",
 		"Widget shop/app: spec: {size: 3}, status: {id: cloud-1}",
 		"Secret shop/db < Widget shop/app: data: {password: aHVudGVyMg==}",
 		"ServiceAccount shop/app < Widget shop/app",
 		"Deployment shop/web < Widget shop/app: spec: {replicas: 2}",
 		"ReplicaSet shop/web-1 < Deployment shop/web: spec: {replicas: 2}",
-		"Job shop/once: spec: {suspend: false}, status: {succeeded: 1, failed: 0, active: 0, ready: 0, "+
-			"terminating: 0, uncountedTerminatedPods: {}}")
+		"Job shop/once: spec: {suspend: false}, status: {succeeded: 1, failed: 0, active: 0, "+
+			"ready: 0, terminating: 0, uncountedTerminatedPods: {}}")
 	return c
 }
 
@@ -39,7 +40,8 @@ func (c *fakeCluster) field(name string, path ...string) string {
 
 // TestUndeleteFromAnyInterruption stops the plugin at each of its writes in turn.
 func TestUndeleteFromAnyInterruption(t *testing.T) {
-	for _, root := range []string{"Namespace /shop", "CustomResourceDefinition /widgets.example.com"} {
+	for _, root := range []string{"Namespace /shop",
+		"CustomResourceDefinition /widgets.example.com"} {
 		line := "undelete --yes " + refOf(root).String()
 		for allowed, isComplete := 0, false; !isComplete; allowed++ {
 			c := newShop(t)
@@ -78,13 +80,15 @@ func TestUndeleteGivesControllersNoReasonToAct(t *testing.T) {
 	c.apply("kube-controller-manager", "Pod shop/web-1-x < ReplicaSet shop/web-1: spec: {}",
 		"PersistentVolume /disk: spec: {claimRef: {namespace: shop, name: data, uid: old}}")
 	c.delete(refOf("Namespace /shop"))
-	c.expect(0, "undelete ns shop --dry-run", "pods 0 0 1 0", "Would restore 9 objects", "not retained")
+	c.expect(0, "undelete ns shop --dry-run", "pods 0 0 1 0", "Would restore 9 objects",
+		"not retained")
 	c.expect(2, "undelete ns shop", "add --yes")
 	if len(c.writes) > 0 {
 		t.Fatalf("wrote without a confirmation: %v", c.writes)
 	}
 	c.beforeWrite = func(request string) string {
-		if request == "PUT jobs.batch/once -n shop status" && c.field("Job shop/once", "spec", "suspend") != "true" {
+		if request == "PUT jobs.batch/once -n shop status" &&
+			c.field("Job shop/once", "spec", "suspend") != "true" {
 			t.Error("the Job could run before its status was restored")
 		}
 		return ""
@@ -108,27 +112,33 @@ func TestUndeleteGivesControllersNoReasonToAct(t *testing.T) {
 
 func TestUndeleteNamesWhatCannotComeBack(t *testing.T) {
 	c := newShop(t)
-	c.apply("helm", "Pod shop/done: status: {phase: Succeeded}", "ConfigMap shop/cfg: data: {a: old}",
-		"ServiceAccount shop/default: imagePullSecrets: [{name: pull}]", "Secret shop/early: data: {}")
+	c.apply("helm", "Pod shop/done: status: {phase: Succeeded}",
+		"ConfigMap shop/cfg: data: {a: old}",
+		"ServiceAccount shop/default: imagePullSecrets: [{name: pull}]",
+		"Secret shop/early: data: {}")
 	c.record(refOf("Secret shop/sealed"), []byte("k8s:enc:aescbc:v1:retired:..."))
 	c.delete(refOf("Secret shop/early"))
 	c.delete(refOf("Namespace /shop"))
 	c.delete(refOf("PersistentVolume /disk"))
-	c.apply("argo", "Namespace /shop", "ConfigMap shop/cfg: data: {a: new}", "ServiceAccount shop/default",
+	c.apply("argo", "Namespace /shop", "ConfigMap shop/cfg: data: {a: new}",
+		"ServiceAccount shop/default",
 		"Secret shop/db: data: {password: bmV3}",
-		"Deployment shop/web: spec: {replicas: 5}", "Service other/heir: spec: {clusterIPs: [10.0.0.7]}")
+		"Deployment shop/web: spec: {replicas: 5}",
+		"Service other/heir: spec: {clusterIPs: [10.0.0.7]}")
 	c.expect(1, "undelete ns shop --yes", "THE CONTENTS CANNOT COME BACK",
 		"new cluster IP, because services/heir -n other has taken 10.0.0.7",
 		`secrets/sealed -n shop: it is encrypted with the aescbc key "retired"`,
 		"pods/done -n shop: is skipped", "cfg -n shop: a new object has its name and is kept",
-		"beginning with secrets/early", "secrets/db -n shop: a new object has its name, and differs in data.password",
+		"beginning with secrets/early",
+		"secrets/db -n shop: a new object has its name, and differs in data.password",
 		"2 objects cannot be restored")
 	for want, got := range map[string]string{
 		"map[a:new]":                       c.field("ConfigMap shop/cfg", "data"),
 		"map[ports:[map[nodePort:30080]]]": c.field("Service shop/web", "spec"),
 		"map[volumeName:disk]":             c.field("PersistentVolumeClaim shop/data", "spec"),
-		"[map[name:pull]]":                 c.field("ServiceAccount shop/default", "imagePullSecrets"),
-		"0":                                c.field("ReplicaSet shop/web-1", "spec", "replicas"),
+		"[map[name:pull]]": c.field("ServiceAccount shop/default",
+			"imagePullSecrets"),
+		"0": c.field("ReplicaSet shop/web-1", "spec", "replicas"),
 	} {
 		if got != want {
 			t.Errorf("got %s, want %s", got, want)
@@ -148,9 +158,11 @@ func TestUndeleteWaitsForAWebhookAndNoticesALoss(t *testing.T) {
 		}
 		return ""
 	}
-	c.expect(1, "undelete ns shop --yes", "services/web -n shop: it was restored, but has been deleted again",
+	c.expect(1, "undelete ns shop --yes",
+		"services/web -n shop: it was restored, but has been deleted again",
 		"1 object cannot be restored")
-	if slices.Index(c.writes, "POST widgets.example.com/app -n shop") < slices.Index(c.writes, "POST secrets/db -n shop") {
+	owner := slices.Index(c.writes, "POST widgets.example.com/app -n shop")
+	if owner < slices.Index(c.writes, "POST secrets/db -n shop") {
 		t.Errorf("an owner overtook its dependent: %q", c.writes)
 	}
 }
@@ -163,7 +175,8 @@ func TestUndeleteRefusals(t *testing.T) {
 	c.expect(2, "undelete deploy/ -n shop --yes", "invalid name")
 	c.expect(2, "undelete deploy web --namespace= --yes", "--namespace is empty")
 	c.delete(refOf("Namespace /shop"))
-	c.expect(1, "undelete secret db -n shop --yes", "namespaces/shop does not exist: undelete that first")
+	c.expect(1, "undelete secret db -n shop --yes",
+		"namespaces/shop does not exist: undelete that first")
 	c.apply("test", `Namespace /shop: metadata: {deletionTimestamp: "2027-01-01T00:00:00Z"}`)
 	c.expect(1, "undelete ns shop --at=12 --yes --timeout=1ns", "still deleting")
 	c.objects[identity].SetUID("other")
@@ -180,7 +193,8 @@ func TestUndeleteSavesAVolumeFromTheDeletionInProgress(t *testing.T) {
 		`Namespace /shop: metadata: {deletionTimestamp: "2027-01-01T00:00:00Z"}`)
 	c.expect(0, "undelete ns shop --dry-run", "about to erase 1 volume")
 	c.expect(1, "undelete ns shop --yes --timeout=1ns", "disk: now has the reclaim policy Retain")
-	if got := c.field("PersistentVolume /disk", "spec", "persistentVolumeReclaimPolicy"); got != "Retain" {
+	got := c.field("PersistentVolume /disk", "spec", "persistentVolumeReclaimPolicy")
+	if got != "Retain" {
 		t.Errorf("the policy is %s", got)
 	}
 }
@@ -194,7 +208,8 @@ func TestUndeleteHoldsBackAnOperatorWithoutItsClaim(t *testing.T) {
 		}
 		return ""
 	}
-	c.expect(1, "undelete ns shop --yes --timeout=1ns", "widgets.example.com/app -n shop: a webhook has held up")
+	c.expect(1, "undelete ns shop --yes --timeout=1ns",
+		"widgets.example.com/app -n shop: a webhook has held up")
 	if c.objects[refOf("Widget shop/app")] != nil {
 		t.Error("the operator could have created an empty claim")
 	}
@@ -203,11 +218,13 @@ func TestUndeleteHoldsBackAnOperatorWithoutItsClaim(t *testing.T) {
 func TestUndeleteIgnoresAnEarlierAccident(t *testing.T) {
 	c := newShop(t)
 	c.delete(refOf("Namespace /shop"))
-	c.apply("helm", "Namespace /shop", "ServiceAccount shop/app: automountServiceAccountToken: true",
+	c.apply("helm", "Namespace /shop",
+		"ServiceAccount shop/app: automountServiceAccountToken: true",
 		"Secret shop/token: metadata: {annotations: {kubernetes.io/service-account.name: app}}")
 	c.delete(refOf("ServiceAccount shop/app"))
 	c.delete(refOf("Secret shop/token"))
-	c.expect(0, "undelete ns/shop serviceaccounts/app -n shop --yes --list", "restore secrets/token",
+	c.expect(0, "undelete ns/shop serviceaccounts/app -n shop --yes --list",
+		"restore secrets/token",
 		"Restored 2 objects")
 }
 

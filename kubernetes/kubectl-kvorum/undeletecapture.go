@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -48,8 +49,10 @@ func (u *undeleter) captureOrLoad(
 	case saved == nil || ctx.Err() != nil:
 		return nil, err
 	case !u.saved.IsRecent():
-		return nil, fmt.Errorf("%w\nA plan from more than a day ago exists. To see it, run: kubectl "+
-			"kvorum undelete --dry-run --plan %s", err, textutil.ShellWord(string(u.saved)))
+		return nil, fmt.Errorf("%w\nA plan from more than a day ago exists. To see it, run: "+
+			"kubectl kvorum undelete --dry-run --plan %s", err, textutil.ShellWord(string(u.saved)))
+	case errors.Is(err, undelete.ErrNotDeleted):
+		err = errors.New("it no longer has the deletion") // the advice does not apply
 	}
 	u.warn(fmt.Sprintf("continuing with the saved plan %s, because the history cannot be used: %v",
 		u.saved, err))
@@ -80,7 +83,9 @@ func (u *undeleter) save(saved, captures []*undelete.Capture) ([]*undelete.Captu
 	return captures, nil
 }
 
-func (u *undeleter) capture(ctx context.Context, roots history.Selection) ([]*undelete.Capture, error) {
+func (u *undeleter) capture(
+	ctx context.Context, roots history.Selection,
+) ([]*undelete.Capture, error) {
 	r, err := u.reader(ctx)
 	if err != nil {
 		return nil, err

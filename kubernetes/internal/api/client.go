@@ -123,7 +123,8 @@ func (c *Client) Create(
 		return nil, err
 	}
 	req := c.request(http.MethodPost, original.Ref, edited.GroupVersionKind().Version)
-	return send(ctx, req.Param("fieldManager", manager).SetHeader("Content-Type", mediaType).Body(body))
+	req = req.Param("fieldManager", manager).SetHeader("Content-Type", mediaType)
+	return send(ctx, req.Body(body))
 }
 
 // Modify edits a copy of an object and writes it, or one of its subresources, unless nothing has
@@ -168,7 +169,9 @@ func (c *Client) Delete(ctx context.Context, ref stored.Ref, o *unstructured.Uns
 }
 
 // Resources returns the resources of an API version. It returns none if that is not served.
-func (c *Client) Resources(ctx context.Context, gv schema.GroupVersion) ([]metav1.APIResource, error) {
+func (c *Client) Resources(
+	ctx context.Context, gv schema.GroupVersion,
+) ([]metav1.APIResource, error) {
 	if cached, ok := c.resources.Load(gv); ok {
 		return cached.([]metav1.APIResource), nil
 	}
@@ -195,7 +198,9 @@ func (c *Client) Find(
 }
 
 // preferredVersion returns "" for a resource that is not served.
-func (c *Client) preferredVersion(ctx context.Context, resource schema.GroupResource) (string, error) {
+func (c *Client) preferredVersion(
+	ctx context.Context, resource schema.GroupResource,
+) (string, error) {
 	group := metav1.APIGroup{Versions: []metav1.GroupVersionForDiscovery{{Version: "v1"}}}
 	if resource.Group != "" {
 		err := sendInto(ctx, c.rest.Get().AbsPath("apis", resource.Group), &group)

@@ -1,2 +1,3 @@
-// Package fields compares and merges the content of objects, as the maps and slices of decoded JSON.
+// Package fields compares and merges the content of objects, as the maps and slices of decoded
+// JSON.
 package fields

@@ -30,7 +30,7 @@ func TestUndoRestoresAndRepeats(t *testing.T) {
 	for seed := range uint64(2000) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		before, after := randomObject(r, 3), randomObject(r, 3)
-		if isEqual := reflect.DeepEqual(before, after); isEqual != (len(Changed(before, after)) == 0) {
+		if reflect.DeepEqual(before, after) != (len(Changed(before, after)) == 0) {
 			t.Fatalf("seed %d: %v and %v differ in %v", seed, before, after, Changed(before, after))
 		}
 		current, want := runtime.DeepCopyJSON(after), runtime.DeepCopyJSON(before)
@@ -38,7 +38,8 @@ func TestUndoRestoresAndRepeats(t *testing.T) {
 		for range 2 {
 			if conflicts := Undo(current, before, after); conflicts != nil ||
 				!reflect.DeepEqual(current, want) {
-				t.Fatalf("seed %d: got %v with conflicts %v, want %v", seed, current, conflicts, want)
+				t.Fatalf("seed %d: got %v with conflicts %v, want %v", seed, current, conflicts,
+					want)
 			}
 		}
 	}

@@ -18,7 +18,9 @@ type Deletion struct {
 }
 
 // Deletions returns the deletions of a query, oldest first. It ignores q.Keep.
-func (r *Reader) Deletions(ctx context.Context, q Query) (_ []*Deletion, gaps source.Gaps, _ error) {
+func (r *Reader) Deletions(
+	ctx context.Context, q Query,
+) (_ []*Deletion, gaps source.Gaps, _ error) {
 	q.Keep = func(e *Event) bool {
 		endsContainer := e.Ref.IsContainer() && e.Type == Deleted
 		return (e.BeginsDeletion() || endsContainer) && (e.Err != nil || !e.Object().IsRebuilt())

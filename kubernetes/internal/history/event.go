@@ -118,7 +118,9 @@ func (e *Event) setAuthor() (author metav1.ManagedFieldsEntry) {
 		// The stamps are in seconds, so a manager's second change within one leaves no trace. It
 		// owns the fields that it has set, though.
 		candidates = slices.DeleteFunc(entries, func(m metav1.ManagedFieldsEntry) bool {
-			return !slices.ContainsFunc(e.Fields, func(p fields.Path) bool { return e.wasSetBy(m, p) })
+			return !slices.ContainsFunc(e.Fields, func(p fields.Path) bool {
+				return e.wasSetBy(m, p)
+			})
 		})
 	}
 	if len(candidates) == 0 {

@@ -34,7 +34,8 @@ func (s Selection) Index(r stored.Ref) int {
 }
 
 // ranges returns disjoint ranges that contain the selected keys. Leases and events are most of a
-// cluster's writes, so they are not even transferred unless a pattern names them or withNoise is set.
+// cluster's writes, so they are not even transferred unless a pattern names them or withNoise is
+// set.
 func (s Selection) ranges(layout stored.Layout, withNoise bool) (ranges []source.Range) {
 	for _, p := range s {
 		switch {
@@ -108,7 +109,9 @@ func (r *Reader) read(
 }
 
 // Object returns an object at a revision, or nil if it did not exist.
-func (r *Reader) Object(ctx context.Context, revision int64, ref stored.Ref) (*stored.Object, error) {
+func (r *Reader) Object(
+	ctx context.Context, revision int64, ref stored.Ref,
+) (*stored.Object, error) {
 	values, err := r.Values(ctx, revision, Selection{ref})
 	if err != nil || values[ref] == nil {
 		return nil, err
@@ -133,7 +136,9 @@ type Query struct {
 }
 
 // Events returns the selected events, oldest first, and the parts of the period that are missing.
-func (r *Reader) Events(ctx context.Context, q Query) (events []*Event, gaps source.Gaps, err error) {
+func (r *Reader) Events(
+	ctx context.Context, q Query,
+) (events []*Event, gaps source.Gaps, err error) {
 	until, err := r.Source.Revision(ctx, moment.Moment{Revision: q.Until})
 	if err != nil {
 		return nil, nil, err
@@ -148,7 +153,9 @@ func (r *Reader) Events(ctx context.Context, q Query) (events []*Event, gaps sou
 			events = append(events, e)
 		}
 	})
-	slices.SortStableFunc(events, func(a, b *Event) int { return cmp.Compare(a.Revision, b.Revision) })
+	slices.SortStableFunc(events, func(a, b *Event) int {
+		return cmp.Compare(a.Revision, b.Revision)
+	})
 	return events, gaps, err
 }
 

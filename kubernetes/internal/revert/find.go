@@ -20,11 +20,17 @@ import (
 // maxPause is the longest time between two writes of one apply.
 const maxPause = 10 * time.Second
 
+// controlPlane has the field managers of Kubernetes itself.
+var controlPlane = []string{
+	"kube-controller-manager", "kube-scheduler", "kube-apiserver", "kubelet",
+}
+
 // tools has the prefixes of the field managers that apply manifests.
 var tools = []string{"kubectl", "helm", "argocd", "kustomize-controller", "kapp", "Terraform"}
 
 // LastApply returns the changes of the most recent apply to the selected objects, within a day. If
-// isOrdered is set, the apply has written them in the order of the selection, as it does with a file.
+// isOrdered is set, the apply has written them in the order of the selection, as it does with a
+// file.
 func LastApply(
 	ctx context.Context, r *history.Reader, s history.Selection, isOrdered bool,
 ) (events []*history.Event, gaps []string, err error) {
@@ -53,7 +59,8 @@ func LastApply(
 		e, next := events[first-1], events[first]
 		manager = cmp.Or(manager, e.Manager)
 		isOutOfOrder := isOrdered && s.Index(e.Ref) > s.Index(next.Ref)
-		if seen[e.Ref] || cmp.Or(e.Manager, manager) != manager || !follows(next, e) || isOutOfOrder {
+		isOtherManager := e.Manager != "" && e.Manager != manager
+		if seen[e.Ref] || isOtherManager || isOutOfOrder || !follows(next, e) {
 			break
 		}
 		seen[e.Ref] = true
@@ -65,7 +72,8 @@ func LastApply(
 	events = events[first:]
 	// An apply prunes last. The plan names those objects.
 	for _, e := range deletions {
-		if !seen[e.Ref] && e.Revision > events[0].Revision && (e.Time.IsZero() || follows(e, last)) {
+		isDuring := e.Revision > events[0].Revision && (e.Time.IsZero() || follows(e, last))
+		if isDuring && !seen[e.Ref] {
 			seen[e.Ref] = true
 			events = append(events, e)
 		}
@@ -78,8 +86,8 @@ func follows(e, earlier *history.Event) bool {
 	return !e.Time.IsZero() && !earlier.Time.IsZero() && e.Time.Sub(earlier.Time) <= maxPause
 }
 
-// withoutReactions removes the writes of operators if all those since the last write of a known tool
-// look like reactions to it. Otherwise, the last change is that of a tool that is not known.
+// withoutReactions removes the writes of operators if all those since the last write of a known
+// tool look like reactions to it. Otherwise, the last change is that of a tool that is not known.
 func withoutReactions(events []*history.Event) []*history.Event {
 	byTools := slices.DeleteFunc(slices.Clone(events), func(e *history.Event) bool {
 		isTool := func(prefix string) bool { return strings.HasPrefix(e.Manager, prefix) }
@@ -150,7 +158,7 @@ func isUsers(e *history.Event, s history.Selection) bool {
 	if e.Err != nil {
 		return true // it cannot be ruled out, so the plan must name it
 	}
-	controlPlane := []string{"kube-controller-manager", "kube-scheduler", "kube-apiserver", "kubelet"}
+
 	if e.Type == history.StatusUpdated || slices.Contains(controlPlane, e.Manager) ||
 		isDerived(e, s) {
 		return false

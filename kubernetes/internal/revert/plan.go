@@ -94,17 +94,18 @@ func (item *Item) decide() (Action, error) {
 	case item.before == nil && isGone:
 		return Unchanged, nil
 	case isGone:
-		return Skipped, fmt.Errorf("it has been deleted: run \"kubectl kvorum undelete %v\"", item.Ref)
+		return Skipped, fmt.Errorf("it has been deleted: run \"kubectl kvorum undelete %v\"",
+			item.Ref)
 	case item.after == nil || (item.before == nil && item.after.GetUID() != item.Live.GetUID()):
 		return Skipped, errors.New("another object has taken its name")
 	case item.before == nil && item.mayHoldData():
-		return Skipped, fmt.Errorf("it is new, but its deletion could destroy data: if you are sure, "+
-			"run \"kubectl delete %v\"", item.Ref)
+		return Skipped, fmt.Errorf("it is new, but its deletion could destroy data: if you are "+
+			"sure, run \"kubectl delete %v\"", item.Ref)
 	case item.before == nil:
 		return Delete, nil
 	case item.before.Version() != item.after.Version():
-		return Skipped, fmt.Errorf("its stored version has changed from %s to %s: apply the output "+
-			"of \"kubectl kvorum get\" instead", item.before.Version(), item.after.Version())
+		return Skipped, fmt.Errorf("its stored version has changed from %s to %s: apply the "+
+			"output of \"kubectl kvorum get\" instead", item.before.Version(), item.after.Version())
 	}
 	item.Desired = item.Live.DeepCopy()
 	err := item.undo(item.Desired)
@@ -157,19 +158,21 @@ func Apply(ctx context.Context, client *api.Client, items []*Item) {
 
 func (item *Item) update(ctx context.Context, client *api.Client) error {
 	var left error
-	live, err := client.Modify(ctx, item.Ref, item.Live, Manager, func(o *unstructured.Unstructured) {
-		left = item.undo(o)
-		if !stored.HasManager(o, Manager) {
-			o.SetManagedFields(append(o.GetManagedFields(), mark(o)))
-		}
-	})
+	live, err := client.Modify(ctx, item.Ref, item.Live, Manager,
+		func(o *unstructured.Unstructured) {
+			left = item.undo(o)
+			if !stored.HasManager(o, Manager) {
+				o.SetManagedFields(append(o.GetManagedFields(), mark(o)))
+			}
+		})
 	if err != nil {
 		return err
 	}
 	// Otherwise, the next server-side apply of these fields would fail with a conflict.
-	item.Live, err = client.Modify(ctx, item.Ref, live, Manager, func(o *unstructured.Unstructured) {
-		stored.RestoreManagers(o, item.before.GetManagedFields(), Manager)
-	})
+	item.Live, err = client.Modify(ctx, item.Ref, live, Manager,
+		func(o *unstructured.Unstructured) {
+			stored.RestoreManagers(o, item.before.GetManagedFields(), Manager)
+		})
 	return cmp.Or(err, left)
 }
 
@@ -196,8 +199,8 @@ func Verify(ctx context.Context, client *api.Client, items []*Item) error {
 		}
 		later := &Item{Ref: item.Ref, Live: live, before: item.before, after: item.after}
 		if action, _ := later.decide(); action != Unchanged {
-			item.Err = errors.New("it has been changed again, or a webhook has altered the revert: " +
-				"correct the source of the tool that manages it, such as Argo CD or Flux")
+			item.Err = errors.New("it has been changed again, or a webhook has altered the " +
+				"revert: correct the source of the tool that manages it, such as Argo CD or Flux")
 		}
 		return nil
 	})

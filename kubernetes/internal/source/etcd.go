@@ -88,7 +88,8 @@ func (e *etcd) Changes(
 		err := e.watch(ctx, r, first, until, visit)
 		if compacted, ok := errors.AsType[*client.CompactedError](err); ok && gaps == nil {
 			gaps = Gaps{{Last: compacted.Revision, Reason: "etcd has compacted them"}}
-			first = compacted.Revision + 1 // the change at that revision has lost its previous value
+			// The change at that revision has lost its previous value.
+			first = compacted.Revision + 1
 			err = e.watch(ctx, r, first, until, visit)
 		}
 		if err != nil {

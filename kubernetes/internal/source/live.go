@@ -34,7 +34,8 @@ func Connect(
 		return &k.etcd, nil
 	case err != nil:
 		_ = c.Close() // the first error matters
-		return nil, fmt.Errorf("failed to read from %s: %w", strings.Join(config.Endpoints, ","), err)
+		return nil, fmt.Errorf("failed to read from %s: %w", strings.Join(config.Endpoints, ","),
+			err)
 	}
 	return k, nil
 }
@@ -89,8 +90,9 @@ func (k *kvorum) Changes(
 	for _, r := range ranges {
 		gaps = nil // all ranges have the same gaps
 		req := &keyspb.ChangesRequest{
-			Key: []byte(r.Start), RangeEnd: []byte(r.End), Since: since.Message(),
-			Until: &keyspb.Moment{Revision: until}, MaxValueBytes: math.MaxInt64, WithPrevious: true,
+			Key: []byte(r.Start), RangeEnd: []byte(r.End),
+			Since: since.Message(), Until: &keyspb.Moment{Revision: until},
+			MaxValueBytes: math.MaxInt64, WithPrevious: true,
 		}
 		err := k.client.Changes(ctx, req, func(resp *keyspb.ChangesResponse) error {
 			if resp.Progress != nil {
@@ -102,8 +104,11 @@ func (k *kvorum) Changes(
 			}
 			for _, c := range resp.Changes {
 				visit(Change{
-					Key: string(c.Key), Revision: c.Revision, Time: parseTime(c.Attribution.GetTime()),
-					Previous: c.Previous.GetValue(), Value: c.Value,
+					Key:      string(c.Key),
+					Revision: c.Revision,
+					Time:     parseTime(c.Attribution.GetTime()),
+					Previous: c.Previous.GetValue(),
+					Value:    c.Value,
 				})
 			}
 			return nil

@@ -83,8 +83,8 @@ func (s *snapshot) Revision(_ context.Context, at moment.Moment) (int64, error) 
 	}
 	found := s.revisionAt(at.Time)
 	if found == 0 {
-		return 0, fmt.Errorf("the history in %s begins after that time: specify a later one, or an "+
-			"older snapshot", s.Name())
+		return 0, fmt.Errorf("the history in %s begins after that time: specify a later one, or "+
+			"an older snapshot", s.Name())
 	}
 	return found, nil
 }

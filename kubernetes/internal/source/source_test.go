@@ -81,8 +81,11 @@ func TestSourcesMatchTheModel(t *testing.T) {
 	defer saved.Close()
 
 	ranges := []Range{Prefix("/r/0/"), Key("/r/2/1")}
-	isEven := func(key string) bool { return strings.HasSuffix(key, "0") || strings.HasSuffix(key, "2") }
-	for name, s := range map[string]Source{"kvorum": live, "etcd": &live.(*kvorum).etcd, "file": saved} {
+	isEven := func(key string) bool {
+		return strings.HasSuffix(key, "0") || strings.HasSuffix(key, "2")
+	}
+	sources := map[string]Source{"kvorum": live, "etcd": &live.(*kvorum).etcd, "file": saved}
+	for name, s := range sources {
 		for _, revision := range []int64{compacted, 77, last} {
 			got := map[string]string{}
 			err := s.Read(ctx, revision, []Range{Prefix("/r/")}, isEven,
@@ -107,7 +110,8 @@ func TestSourcesMatchTheModel(t *testing.T) {
 			slices.Sort(got)
 			slices.Sort(want)
 			if err != nil || !slices.Equal(got, want) || (len(gaps) > 0) != (since == 1) {
-				t.Errorf("%s since %d: got %v with gaps %v, %v, want %v", name, since, got, gaps, err, want)
+				t.Errorf("%s since %d: got %v with gaps %v, %v, want %v", name, since, got, gaps,
+					err, want)
 			}
 		}
 		revision, err := s.Revision(ctx, moment.Moment{Time: time.Now().Add(time.Second)})

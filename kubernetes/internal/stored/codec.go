@@ -93,8 +93,8 @@ func (c *Codec) decrypt(ctx context.Context, ref Ref, data []byte) ([]byte, erro
 	transformer := c.transformers.TransformerForResource(ref.Resource)
 	plain, _, err := transformer.TransformFromStorage(ctx, data, key)
 	if err != nil {
-		return nil, fmt.Errorf("%s (%w): specify an --encryption-provider-config that has this key "+
-			"for %s", problem, err, ref.Resource)
+		return nil, fmt.Errorf("%s (%w): specify an --encryption-provider-config that has this "+
+			"key for %s", problem, err, ref.Resource)
 	}
 	return plain, nil
 }

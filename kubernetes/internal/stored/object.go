@@ -12,8 +12,8 @@ import (
 type Object struct {
 	Ref Ref
 	unstructured.Unstructured
-	// Unknown has the nonzero protobuf fields that a later release of Kubernetes has added. They are
-	// missing from the content, but Encode sends them.
+	// Unknown has the nonzero protobuf fields that a later release of Kubernetes has added. They
+	// are missing from the content, but Encode sends them.
 	Unknown string
 
 	// original is the stored protobuf message, and known is what the built-in types make of it.

@@ -55,7 +55,9 @@ func (o *Object) decodeProtobuf(data []byte) error {
 
 // Encode returns the body and the media type of a request that creates edited, which is a modified
 // copy of o.
-func (o *Object) Encode(edited *unstructured.Unstructured) (body []byte, mediaType string, _ error) {
+func (o *Object) Encode(
+	edited *unstructured.Unstructured,
+) (body []byte, mediaType string, _ error) {
 	if o.original == nil {
 		body, err := edited.MarshalJSON()
 		return body, runtime.ContentTypeJSON, err

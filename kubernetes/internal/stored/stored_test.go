@@ -81,7 +81,8 @@ var secretRef = Ref{Resource: Secrets, Namespace: "shop", Name: "db"}
 func encodings() (all [][]byte) {
 	secret := core.Secret{ObjectMeta: metav1.ObjectMeta{Name: "db", Generation: 7}}
 	content := map[string]any{
-		"apiVersion": "v1", "kind": "Secret", "metadata": map[string]any{"name": "db", "generation": 7},
+		"apiVersion": "v1", "kind": "Secret",
+		"metadata": map[string]any{"name": "db", "generation": 7},
 	}
 	for _, plain := range [][]byte{
 		envelope("Secret", must(secret.Marshal())),

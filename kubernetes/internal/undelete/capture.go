@@ -18,7 +18,8 @@ import (
 	"github.com/kvorum/kvorum/kubernetes/internal/stored"
 )
 
-var errNotDeleted = errors.New("found no deletion")
+// ErrNotDeleted is returned, wrapped, if the history has no deletion of an object.
+var ErrNotDeleted = errors.New("found no deletion")
 
 // earlierPeriod is how long before the deletion of a namespace other deletions are reported.
 const earlierPeriod = 5 * time.Minute
@@ -52,11 +53,11 @@ func CaptureAll(
 		progress("Finding the deletion of %v", root)
 		c, err := locate(ctx, r, root, at, liveUIDs[root])
 		switch {
-		case errors.Is(err, errNotDeleted) && liveUIDs[root] != "":
+		case errors.Is(err, ErrNotDeleted) && liveUIDs[root] != "":
 			// A manifest can have objects that were not deleted.
-			notDeleted = fmt.Errorf("%w, and it exists: to take back a change, use \"kubectl kvorum "+
-				"revert\"; to bring back deleted dependents or contents, add --at", err)
-		case errors.Is(err, errNotDeleted):
+			notDeleted = fmt.Errorf("%w, and it exists: to take back a change, use \"kubectl "+
+				"kvorum revert\"; to bring back deleted dependents or contents, add --at", err)
+		case errors.Is(err, ErrNotDeleted):
 			return nil, fmt.Errorf("%w: check the name and the namespace with \"kubectl kvorum "+
 				"deleted -A\", or specify a --snapshot from before the deletion", err)
 		case err != nil:
@@ -68,7 +69,9 @@ func CaptureAll(
 	if len(located) == 0 {
 		return nil, notDeleted
 	}
-	slices.SortStableFunc(located, func(a, b *Capture) int { return cmp.Compare(a.Revision, b.Revision) })
+	slices.SortStableFunc(located, func(a, b *Capture) int {
+		return cmp.Compare(a.Revision, b.Revision)
+	})
 	latest := located[len(located)-1].Revision
 	covered := map[types.UID]bool{}
 	for _, c := range located {
@@ -115,8 +118,8 @@ func locate(
 	}
 	switch {
 	case !at.IsZero() && !isIntact:
-		return nil, fmt.Errorf("%v did not exist at revision %d, or was already being deleted: omit "+
-			"--at, or choose a moment with \"kubectl kvorum history\"", root, revision)
+		return nil, fmt.Errorf("%v did not exist at revision %d, or was already being deleted: "+
+			"omit --at, or choose a moment with \"kubectl kvorum history\"", root, revision)
 	case !at.IsZero():
 		c.Moment, c.IsEarlier = "as requested", true
 		return c, nil
@@ -134,7 +137,7 @@ func locate(
 		return nil, err
 	}
 	if len(events) == 0 {
-		return nil, fmt.Errorf("%w of %v%s", errNotDeleted, root, parenthesize(gaps.After(0)))
+		return nil, fmt.Errorf("%w of %v%s", ErrNotDeleted, root, parenthesize(gaps.After(0)))
 	}
 	deletion := events[len(events)-1]
 	c.Revision, c.Moment = deletion.Revision-1, "just before its deletion"
@@ -149,8 +152,8 @@ func locate(
 		c.Notes = append(c.Notes, "It may have been deleted again later, because "+gap+".")
 	}
 	if len(events) > 1 {
-		c.Notes = append(c.Notes, fmt.Sprintf("It was also deleted earlier. To restore what it had "+
-			"then, add --at=%d.", events[len(events)-2].Revision-1))
+		c.Notes = append(c.Notes, fmt.Sprintf("It was also deleted earlier. To restore what it "+
+			"had then, add --at=%d.", events[len(events)-2].Revision-1))
 	}
 	if root.Resource == stored.Namespaces {
 		err = c.noteEarlierDeletions(ctx, r, deletion.Time)
@@ -185,8 +188,8 @@ func (c *Capture) noteEarlierDeletions(ctx context.Context, r *history.Reader, a
 	return err
 }
 
-// fill reads the values of the root and of all that its deletion has deleted, and adds their UIDs to
-// covered.
+// fill reads the values of the root and of all that its deletion has deleted, and adds their UIDs
+// to covered.
 func (c *Capture) fill(ctx context.Context, r *history.Reader, covered map[types.UID]bool) error {
 	values, err := r.Values(ctx, c.Revision, history.Selection{c.Root})
 	if err != nil {

@@ -39,7 +39,8 @@ func Decode(ctx context.Context, codec *stored.Codec, captures []*Capture) *Cont
 		one.decode(ctx, codec, values)
 		maps.Copy(all.unreadable, one.unreadable)
 		all.isEarlier = all.isEarlier || c.IsEarlier
-		// A saved capture can hold objects that were unreadable then, and now prove to be unrelated.
+		// A saved capture can hold objects that were unreadable then, and now prove to be
+		// unrelated.
 		for ref := range one.dependentsOf(c.Root) {
 			// A later capture may show the same object half deleted, but has the newer successor.
 			o, earlier := one.objects[ref], all.objects[ref]
@@ -48,7 +49,9 @@ func Decode(ctx context.Context, codec *stored.Codec, captures []*Capture) *Cont
 			}
 		}
 	}
-	maps.DeleteFunc(all.unreadable, func(ref stored.Ref, _ error) bool { return all.objects[ref] != nil })
+	maps.DeleteFunc(all.unreadable, func(ref stored.Ref, _ error) bool {
+		return all.objects[ref] != nil
+	})
 	return all
 }
 

@@ -161,8 +161,8 @@ func (p *Plan) keep(item *Item) {
 	case len(paths) == 0:
 	case item.holdsData():
 		// It may be a generated password or an empty volume, and the plan the last copy of the old.
-		item.Err = fmt.Errorf("a new object has its name, and differs in %s: the old one returns only "+
-			"if you delete that", fields.Summary(paths))
+		item.Err = fmt.Errorf("a new object has its name, and differs in %s: the old one returns "+
+			"only if you delete that", fields.Summary(paths))
 	default:
 		item.note("a new object has its name and is kept, but differs in %s", fields.Summary(paths))
 	}
@@ -214,7 +214,8 @@ func (p *Plan) findOwners(item *Item) {
 		case owner != nil && owner.Action == Restore:
 			owner.dependents = append(owner.dependents, item)
 		case p.uids[ref.UID] == "":
-			item.note("returns without its owner, the %s %s, which no longer exists", ref.Kind, ref.Name)
+			item.note("returns without its owner, the %s %s, which no longer exists", ref.Kind,
+				ref.Name)
 			continue
 		case item.live == nil && item.Ref.Resource.String() == "replicasets.apps":
 			// Its Deployment is running, perhaps with a later version. The old one must not start.
@@ -264,7 +265,8 @@ func (item *Item) assignWave(path []*Item) int {
 	case "replicationcontrollers", "replicasets.apps", "deployments.apps",
 		"statefulsets.apps", "daemonsets.apps", "jobs.batch", "cronjobs.batch":
 		wave, hasController = workloadWave, true
-	case "resourcequotas", "horizontalpodautoscalers.autoscaling", "apiservices.apiregistration.k8s.io",
+	case "resourcequotas", "horizontalpodautoscalers.autoscaling",
+		"apiservices.apiregistration.k8s.io",
 		"mutatingwebhookconfigurations.admissionregistration.k8s.io",
 		"validatingwebhookconfigurations.admissionregistration.k8s.io":
 		wave = lastWave

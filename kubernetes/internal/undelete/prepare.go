@@ -119,9 +119,12 @@ func (item *Item) preparePod() error {
 	}
 	o := item.desired.Object
 	unstructured.RemoveNestedField(o, "spec", "ephemeralContainers") // a creation may not have any
-	// The scheduler's choice has no manager. It is made again, because the node may be full or gone.
+	// The scheduler's choice has no manager. It is made again, because the node may be full or
+	// gone.
 	isPinned := slices.ContainsFunc(item.original.GetManagedFields(),
-		func(m metav1.ManagedFieldsEntry) bool { return stored.Manages(m, []string{"spec", "nodeName"}) })
+		func(m metav1.ManagedFieldsEntry) bool {
+			return stored.Manages(m, []string{"spec", "nodeName"})
+		})
 	if !isPinned {
 		unstructured.RemoveNestedField(o, "spec", "nodeName")
 	}

@@ -16,7 +16,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// SavedFile is the place where captures outlast an interruption, and the compaction that may follow.
+// SavedFile is the place where captures outlast an interruption, and the compaction that may
+// follow.
 type SavedFile string
 
 // savedFormat is the version of the file's content.
@@ -45,7 +46,8 @@ func (f SavedFile) Save(cluster types.UID, captures []*Capture) error {
 	if err != nil {
 		return err
 	}
-	err = json.NewEncoder(file).Encode(savedContent{Format: savedFormat, Cluster: cluster, Captures: captures})
+	content := savedContent{Format: savedFormat, Cluster: cluster, Captures: captures}
+	err = json.NewEncoder(file).Encode(content)
 	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
 		return errors.Join(err, os.Remove(f.temporary()))
 	}
@@ -71,8 +73,8 @@ func (f SavedFile) Load(cluster types.UID) ([]*Capture, error) {
 	return content.Captures, nil
 }
 
-// IsRecent reports whether the file was written within a day. An older one is more likely to be left
-// over from another accident.
+// IsRecent reports whether the file was written within a day. An older one is more likely to be
+// left over from another accident.
 func (f SavedFile) IsRecent() bool {
 	info, err := os.Stat(string(f))
 	return err == nil && time.Since(info.ModTime()).Abs() < 24*time.Hour

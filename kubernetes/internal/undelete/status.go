@@ -51,9 +51,10 @@ func (a *Applier) statusOf(item *Item) map[string]any {
 var interimConditions = map[any]string{"Complete": "SuccessCriteriaMet", "Failed": "FailureTarget"}
 
 func isFinished(job *stored.Object) bool {
-	return slices.ContainsFunc(listOf(job.Object, "status", "conditions"), func(c map[string]any) bool {
-		return interimConditions[c["type"]] != "" && c["status"] == "True"
-	})
+	return slices.ContainsFunc(listOf(job.Object, "status", "conditions"),
+		func(c map[string]any) bool {
+			return interimConditions[c["type"]] != "" && c["status"] == "True"
+		})
 }
 
 // addInterimConditions makes the status of a Job that finished before Kubernetes 1.31 valid.
@@ -61,7 +62,9 @@ func addInterimConditions(status map[string]any) {
 	conditions := listOf(status, "conditions")
 	for _, final := range conditions {
 		name := interimConditions[final["type"]]
-		isPresent := slices.ContainsFunc(conditions, func(c map[string]any) bool { return c["type"] == name })
+		isPresent := slices.ContainsFunc(conditions, func(c map[string]any) bool {
+			return c["type"] == name
+		})
 		if name != "" && final["status"] == "True" && !isPresent {
 			interim := maps.Clone(final)
 			interim["type"] = name
@@ -74,7 +77,7 @@ func addInterimConditions(status map[string]any) {
 func forgetPods(status map[string]any) {
 	for _, result := range []string{"succeeded", "failed"} {
 		count, _ := status[result].(int64)
-		uncounted, _ := fields.Lookup(status, fields.Path{"uncountedTerminatedPods", result}).([]any)
+		uncounted, _, _ := unstructured.NestedSlice(status, "uncountedTerminatedPods", result)
 		status[result] = count + int64(len(uncounted))
 	}
 	status["uncountedTerminatedPods"] = map[string]any{}

@@ -71,7 +71,9 @@ func NewSurvey(ctx context.Context, client *api.Client, c *Contents) (*Survey, e
 	}
 	all, err := client.List(ctx, services, "v1")
 	for _, service := range all {
-		ref := stored.Ref{Resource: services, Namespace: service.GetNamespace(), Name: service.GetName()}
+		ref := stored.Ref{
+			Resource: services, Namespace: service.GetNamespace(), Name: service.GetName(),
+		}
 		for _, a := range addressesOf(&service) {
 			s.addresses[a.value] = ref
 		}
@@ -116,7 +118,9 @@ func ownerRef(
 	return ref
 }
 
-func (s *Survey) get(ctx context.Context, client *api.Client, versions map[stored.Ref]string) error {
+func (s *Survey) get(
+	ctx context.Context, client *api.Client, versions map[stored.Ref]string,
+) error {
 	var mu sync.Mutex
 	refs := slices.Collect(maps.Keys(versions))
 	return api.Each(ctx, refs, func(ctx context.Context, ref stored.Ref) error {

@@ -37,7 +37,8 @@ func (a *Applier) Verify(ctx context.Context, period time.Duration) error {
 				break
 			}
 			if time.Now().After(deadline) {
-				item.Err = fmt.Errorf("it exists, but is not bound to its volume %s", item.volume.Name)
+				item.Err = fmt.Errorf("it exists, but is not bound to its volume %s",
+					item.volume.Name)
 				return nil
 			}
 			wait.For(ctx, retryInterval)

@@ -88,8 +88,8 @@ func (item *Item) prepareClaim(c *Contents, s *Survey) {
 	if textOf(item.original.Object, "status", "phase") != "Bound" {
 		return
 	}
-	// A claim without its volume still names it, and so stays Pending. With another, its application
-	// would start on an empty disk, although the old one may exist outside Kubernetes.
+	// A claim without its volume still names it, and so stays Pending. With another, its
+	// application would start on an empty disk, although the old one may exist outside Kubernetes.
 	ref := counterpartOf(item.original)
 	switch volume := s.live[ref]; {
 	case volume == nil && c.objects[ref] != nil:
