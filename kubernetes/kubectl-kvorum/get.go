@@ -234,6 +234,10 @@ func (s *session) printDiffs(selection history.Selection, a, b *state, showSecre
 				b.revision)
 		}
 	}
+	if len(refs) == 0 {
+		return fmt.Errorf("found no such object at revision %d or %d: check the namespace",
+			a.revision, b.revision)
+	}
 	labels := [2]string{fmt.Sprint("revision ", a.revision), fmt.Sprint("revision ", b.revision)}
 	count := 0
 	for _, ref := range slices.Compact(refs) {

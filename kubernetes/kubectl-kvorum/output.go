@@ -89,8 +89,8 @@ func printDiff(
 	}
 	if !showSecrets {
 		objects = [2]map[string]any{
-			hideSecret(ref, objects[0], objects[1], "before"),
-			hideSecret(ref, objects[1], objects[0], "after"),
+			hideSecret(ref, objects[0], objects[1], labels[0]),
+			hideSecret(ref, objects[1], objects[0], labels[1]),
 		}
 	}
 	var lines [2][]string

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -84,13 +85,15 @@ func (r *reverter) run(ctx context.Context, args []string) error {
 	objects := textutil.Pluralize(writes, "object")
 	switch {
 	case writes == 0:
-		fmt.Fprintln(r.out, "There is nothing to change. To go further back, specify --to.")
+		fmt.Fprintln(r.out, "Nothing was changed. An earlier --to goes further back.")
 		return r.report(items)
 	case r.isDryRun:
 		fmt.Fprintf(r.out, "Would revert %s (dry run).\n", objects)
 		return r.report(items)
 	}
-	_ = r.report(items) // the user sees what is left before confirming; the result comes later
+	if !r.isConfirmed {
+		_ = r.report(items) // the user sees what is left before confirming
+	}
 	question := fmt.Sprintf("This changes %s in %s.", objects, cluster.host)
 	if err := r.confirm(ctx, question); err != nil {
 		return err
@@ -100,11 +103,11 @@ func (r *reverter) run(ctx context.Context, args []string) error {
 	wait.For(ctx, r.verifyFor)
 	err = revert.Verify(ctx, cluster.Client, items)
 	stop()
-	if err := cmp.Or(err, r.report(items)); err != nil {
-		return err
-	}
-	fmt.Fprintf(r.out, "Reverted %s.\n", objects)
-	return nil
+	written := slices.DeleteFunc(slices.Clone(items), func(i *revert.Item) bool {
+		return !i.IsWritten
+	})
+	fmt.Fprintf(r.out, "Reverted %s.\n", textutil.Pluralize(len(written), "object"))
+	return cmp.Or(err, r.report(items))
 }
 
 // find returns the changes to take back, and prints how they were chosen.
@@ -112,49 +115,87 @@ func (r *reverter) find(
 	ctx context.Context, past *history.Reader, selection history.Selection,
 ) ([]*history.Event, error) {
 	r.progress.Show("Reading the history")
-	revision, err := past.Source.Revision(ctx, r.to.Moment)
-	switch {
-	case err != nil:
-		return nil, err
-	case r.snapshot != "" && r.to.IsZero():
-		return nil, usage.Errorf("the last apply in a snapshot may be a good one: specify --to=%d "+
-			"for the state of the snapshot, or an earlier revision from \"kubectl kvorum history\"",
-			revision)
-	case r.snapshot != "":
-		r.progress.End()
-		fmt.Fprintf(r.out, "Returning the objects to revision %d. Newer objects are kept unless "+
-			"you name them.\n", revision)
-		return revert.AsOf(ctx, past, selection, revision)
-	case !r.to.IsZero():
-		events, gaps, err := revert.Since(ctx, past, selection, revision)
-		if err == nil && len(gaps) > 0 {
-			err = fmt.Errorf("%s: specify a later moment, or a --snapshot",
-				strings.Join(gaps, "; "))
-		}
-		r.progress.End()
-		if err == nil {
-			fmt.Fprintf(r.out, "Taking back the changes after revision %d.\n", revision)
-		}
-		return events, err
+	if !r.to.IsZero() {
+		return r.findSince(ctx, past, selection)
 	}
-	events, gaps, err := revert.LastApply(ctx, past, selection, len(r.files) > 0)
+	events, warnings, err := revert.LastApply(ctx, past, selection, len(r.files) > 0)
 	if err != nil {
 		return nil, err
 	}
-	r.warn(gaps...)
+	if r.snapshot != "" {
+		return nil, snapshotChoices(ctx, past, events)
+	}
+	r.warn(warnings...)
 	if len(events) == 0 {
 		return nil, errors.New("found no change of these objects within a day: check their names " +
 			"and namespace with \"kubectl kvorum history\", or specify --to")
 	}
-	first, last := events[0], events[len(events)-1]
-	at := ""
-	if !last.Time.IsZero() {
-		at = " at " + last.Time.Local().Format(time.RFC3339)
-	}
-	fmt.Fprintf(r.out, "Taking back the last change, by %s%s (revisions %d to %d).\n",
-		cmp.Or(last.Manager, first.Manager, "an unknown manager"), at, first.Revision,
-		last.Revision)
+	fmt.Fprintf(r.out, "Taking back the last change, %s.\n", describeApply(events))
 	return events, nil
+}
+
+func describeApply(events []*history.Event) string {
+	manager, at := "", ""
+	for _, e := range events {
+		manager = cmp.Or(manager, e.Manager)
+		if !e.Time.IsZero() {
+			at = " at " + e.Time.Local().Format(time.RFC3339)
+		}
+	}
+	return fmt.Sprintf("by %s%s (revisions %d to %d)", cmp.Or(manager, "an unknown manager"), at,
+		events[0].Revision, events[len(events)-1].Revision)
+}
+
+// snapshotChoices returns the error for a snapshot without --to. Only the user knows whether it was
+// saved before or after the bad apply.
+func snapshotChoices(ctx context.Context, past *history.Reader, apply []*history.Event) error {
+	latest, err := past.Source.Revision(ctx, moment.Moment{})
+	if err != nil {
+		return err
+	}
+	choices := fmt.Sprintf("\nIf it was saved before the mistake, specify --to=%d.", latest)
+	if len(apply) > 0 {
+		choices += fmt.Sprintf("\nIf the mistake is its last change, %s, specify --to=%d.",
+			describeApply(apply), apply[0].Revision-1)
+	}
+	return usage.Errorf("a snapshot requires --to.%s", choices)
+}
+
+func (r *reverter) findSince(
+	ctx context.Context, past *history.Reader, selection history.Selection,
+) ([]*history.Event, error) {
+	revision, err := past.Source.Revision(ctx, r.to.Moment)
+	if err != nil {
+		return nil, err
+	}
+	r.progress.End()
+	fmt.Fprintf(r.out, "Returning to %s.\n", r.to.Describe(revision))
+	if err := revert.CheckMoment(ctx, past, selection, revision); err != nil {
+		return nil, err
+	}
+	if err := r.checkRevision(ctx, past, selection, r.to.Moment); err != nil {
+		return nil, err
+	}
+	var events []*history.Event
+	var gaps []string
+	if r.snapshot != "" {
+		fmt.Fprintln(r.out, "Objects that are newer than that are kept, unless you name them.")
+		events, err = revert.AsOf(ctx, past, selection, revision)
+	} else {
+		events, gaps, err = revert.Since(ctx, past, selection, revision)
+	}
+	if err == nil && len(gaps) > 0 {
+		err = fmt.Errorf("%s: specify a later moment, or a --snapshot", strings.Join(gaps, "; "))
+	}
+	if err != nil || len(events) > 0 {
+		return events, err
+	}
+	// A misspelled name must not look like an object without changes.
+	values, err := past.Values(ctx, revision, selection)
+	if err == nil && len(values) == 0 {
+		err = errors.New("found no such object: check the name and the namespace")
+	}
+	return nil, err
 }
 
 func (r *reverter) printPlan(items []*revert.Item) (writes int, _ error) {

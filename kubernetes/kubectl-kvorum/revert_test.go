@@ -26,10 +26,10 @@ func TestRevertTakesBackOnlyTheLastApply(t *testing.T) {
 		"Service shop/new: spec: {}")
 	c.apply("operator", "ConfigMap shop/untouched: data: {a: b}, metadata: {labels: {seen: x}}")
 	line := "revert -n shop --yes -f " + c.write("shop.yaml", manifest)
-	c.expect(0, line+" --dry-run", "- b: bad + a: good", "<hidden, after>", "!YmFk",
+	c.expect(0, line+" --dry-run", "- b: bad + a: good", "<hidden, reverted>", "!YmFk",
 		"Would revert 3")
 	c.expect(0, line, "Delete: services/new -n shop", "Reverted 3 objects")
-	c.expect(0, line, "nothing to change")
+	c.expect(0, line, "Nothing was changed")
 	delete(c.objects, refOf("ConfigMap shop/untouched"))
 	if got := c.dump(); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
@@ -56,7 +56,19 @@ func TestRevertToASnapshotFromBeforeTheApply(t *testing.T) {
 	c := newShop(t)
 	c.apply("kubectl", "ConfigMap shop/cfg: data: {a: good}")
 	c.objects[refOf("ConfigMap shop/cfg")].Object["data"] = map[string]any{"a": "bad"}
-	c.expect(2, "revert cm cfg -n shop --yes --snapshot", "specify --to=14")
+	c.expect(2, "revert cm cfg -n shop --yes --snapshot", "mistake, specify --to=14",
+		"specify --to=13")
 	c.expect(0, "revert cm cfg -n shop --yes --snapshot --to=14", "- a: bad + a: good",
 		"Reverted 1")
+}
+
+func TestRevertDeletesNothingByMistake(t *testing.T) {
+	c := newShop(t)
+	c.apply("helm", "ConfigMap shop/cfg: data: {a: good}")
+	c.delete(refOf("ConfigMap shop/cfg"))
+	c.apply("kubectl-replace", "ConfigMap shop/cfg: data: {a: bad}")
+	c.expect(0, "revert cm cfg -n shop --dry-run", "- a: bad + a: good", "!Delete:")
+	c.expect(0, "revert cm cfg -n shop --dry-run --to=17", "already created", "specify 16")
+	c.expect(1, "revert --all -n shop --yes --to=2", "the namespace shop did not exist then")
+	c.expect(1, "revert cm cgf -n shop --yes --to=14", "found no such object")
 }

@@ -139,6 +139,11 @@ func splitArguments(args []string) (pairs [][2]string, _ error) {
 
 // resolve returns the resource for a plural, singular or short name, with or without its group.
 func (s *selector) resolve(ctx context.Context, name string) (resource, error) {
+	if name == "all" {
+		return resource{}, usage.Errorf("the category \"all\" is not supported: omit the type, " +
+			"or, to bring back all that a namespace has lost, run \"kubectl kvorum undelete " +
+			"namespace NAME --at MOMENT\"")
+	}
 	// A snapshot can be read without a cluster, so the common types need no discovery.
 	if r, ok := commonTypes[name]; ok {
 		return r, nil

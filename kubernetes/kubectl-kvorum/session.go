@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
@@ -213,6 +214,9 @@ func (s *session) cluster(ctx context.Context) (*cluster, error) {
 		return nil, err
 	}
 	live, err := c.Get(ctx, identity, "v1")
+	if apierrors.IsForbidden(err) {
+		return nil, fmt.Errorf("%w: use the kubeconfig of a cluster administrator", err)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -86,7 +86,7 @@ func (u *undeleter) run(ctx context.Context, args []string) error {
 	}
 	u.progress.End()
 	for _, c := range captures {
-		fmt.Fprintf(u.out, "%v as of revision %d, %s.\n", c.Root, c.Revision, c.Moment)
+		fmt.Fprintf(u.out, "%v as of %s, %s.\n", c.Root, u.at.Describe(c.Revision), c.Moment)
 		for _, note := range c.Notes {
 			fmt.Fprintln(u.out, note)
 		}
@@ -136,8 +136,8 @@ func (u *undeleter) resumable(err error) error {
 	if u.isDryRun || u.saved == "" {
 		return err
 	}
-	return fmt.Errorf("%w\nRun the same command again to continue. The objects are saved in %s "+
-		"until then", err, u.saved)
+	return fmt.Errorf("%w\nThe objects are saved in %s, so you can run the command again even "+
+		"after a compaction", err, u.saved)
 }
 
 // retainVolumes saves the volumes that Kubernetes would erase once their claims are gone.
@@ -240,7 +240,7 @@ func (u *undeleter) printNotes(plan *undelete.Plan, failed ...undelete.Action) {
 func (u *undeleter) apply(ctx context.Context, plan *undelete.Plan) error {
 	total, restored, began := plan.Count(undelete.Restore), 0, time.Now()
 	if total == 0 {
-		fmt.Fprintln(u.out, "There is nothing to restore.")
+		fmt.Fprintln(u.out, "Nothing was changed.")
 		return failures(plan)
 	}
 	applier := &undelete.Applier{
@@ -249,12 +249,15 @@ func (u *undeleter) apply(ctx context.Context, plan *undelete.Plan) error {
 			restored = done
 			u.progress.Show("Restored %d of %d objects", done, total)
 		},
+		Waiting: func(item *undelete.Item) {
+			u.warn(fmt.Sprintf("retrying %v for up to %v: %v", item.Ref, u.timeout, item.Err))
+		},
 	}
 	err := applier.Apply(ctx)
 	u.progress.End()
-	fmt.Fprintf(u.out, "Restored %s in %v.\n", textutil.Pluralize(restored, "object"),
-		time.Since(began).Round(100*time.Millisecond))
 	if err == nil {
+		fmt.Fprintf(u.out, "Restored %s in %v.\n", textutil.Pluralize(restored, "object"),
+			time.Since(began).Round(100*time.Millisecond))
 		stop := u.progress.ShowElapsed("Verifying that the objects stay")
 		err = applier.Verify(ctx, u.verifyFor)
 		stop()

@@ -243,3 +243,12 @@ func TestUndeleteKeepsTheOnlyCopy(t *testing.T) {
 	c.expect(0, advice+" --yes", "Restored 8 objects")
 	c.expect(2, advice, "does not exist")
 }
+
+func TestUndeleteDoesNotRepeatARepairedAccident(t *testing.T) {
+	c := newShop(t)
+	c.delete(refOf("Namespace /shop"))
+	c.expect(0, "undelete ns shop --yes")
+	c.delete(refOf("Service shop/web"))
+	c.expect(1, "undelete ns shop --yes", "services/web were deleted after that", "add --at=13")
+	c.expect(0, "undelete ns shop --yes --at=13", "Restored 1 object")
+}

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"k8s.io/apimachinery/pkg/types"
 
@@ -27,7 +29,7 @@ func (u *undeleter) captureOrLoad(
 		return saved, err
 	}
 	if u.snapshot != "" {
-		return u.capture(ctx, roots) // the snapshot keeps the objects by itself
+		return u.capture(ctx, roots, false) // the snapshot keeps the objects by itself
 	}
 	u.saved, err = undelete.SavedFileFor(fmt.Sprint(u.cluster.uid, roots, u.at.Text))
 	if err != nil {
@@ -35,14 +37,14 @@ func (u *undeleter) captureOrLoad(
 	}
 	saved, err := u.saved.Load(u.cluster.uid)
 	if err != nil {
-		return nil, fmt.Errorf("%w; move it away to start again", err)
+		return nil, fmt.Errorf("failed to look for a saved plan: %w", err)
 	}
 	// A relative moment has moved since the first run.
 	if u.at.IsRelative && u.saved.IsRecent() {
 		u.warn("continuing with the saved plan " + string(u.saved))
 		return saved, nil
 	}
-	captures, err := u.capture(ctx, roots)
+	captures, err := u.capture(ctx, roots, saved != nil && u.saved.IsRecent())
 	switch {
 	case err == nil:
 		return u.save(saved, captures)
@@ -84,7 +86,7 @@ func (u *undeleter) save(saved, captures []*undelete.Capture) ([]*undelete.Captu
 }
 
 func (u *undeleter) capture(
-	ctx context.Context, roots history.Selection,
+	ctx context.Context, roots history.Selection, isResumed bool,
 ) ([]*undelete.Capture, error) {
 	r, err := u.reader(ctx)
 	if err != nil {
@@ -103,5 +105,16 @@ func (u *undeleter) capture(
 			liveUIDs[root] = live.GetUID()
 		}
 	}
-	return undelete.CaptureAll(ctx, r, roots, u.at.Moment, liveUIDs, u.progress.Show)
+	captures, err := undelete.CaptureAll(ctx, r, roots, u.at.Moment, liveUIDs, u.progress.Show)
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range captures {
+		// Between two runs, the user may have deleted an object that was in the way.
+		if !isResumed {
+			err = cmp.Or(err, c.CheckCurrent(ctx, r, liveUIDs[c.Root]))
+		}
+	}
+	return captures, cmp.Or(err,
+		u.checkRevision(ctx, r, withContents(slices.Clone(roots)), u.at.Moment))
 }

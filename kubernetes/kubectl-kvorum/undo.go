@@ -13,8 +13,10 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/kvorum/kvorum/internal/ops/moment"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
+	"github.com/kvorum/kvorum/kubernetes/internal/history"
 	"github.com/kvorum/kvorum/kubernetes/internal/stored"
 )
 
@@ -51,9 +53,28 @@ func (u *undoer) confirm(ctx context.Context, question string) error {
 		return usage.Errorf("%w, so nothing was changed: add --yes", err)
 	}
 	if err != nil {
-		return fmt.Errorf("%w; nothing was changed", err)
+		return fmt.Errorf("%w, because only \"yes\" confirms", err)
 	}
 	return nil
+}
+
+// checkRevision warns if a revision is that of a change. Users copy the number from a list, but
+// mean the state before it.
+func (u *undoer) checkRevision(
+	ctx context.Context, r *history.Reader, selection history.Selection, at moment.Moment,
+) error {
+	if at.Revision == 0 {
+		return nil
+	}
+	events, _, err := r.Events(ctx, history.Query{
+		Selection: selection, Since: at, Until: at.Revision,
+		Keep: func(e *history.Event) bool { return e.Type != history.StatusUpdated },
+	})
+	for _, e := range events {
+		u.warn(fmt.Sprintf("%v is already %s at revision %d: for the state before that, specify %d",
+			e.Ref, e.Type, e.Revision, e.Revision-1))
+	}
+	return err
 }
 
 // printByKind prints how many objects of each resource get each action.

@@ -131,8 +131,8 @@ func (c *diffCommand) print(cmd *cobra.Command, p *subtree.Plan) error {
 	r := diffResult{
 		FromRevision: p.PastRevision, ToRevision: p.Revision, Changes: []diffKeyChange{},
 	}
-	sides := describeMoment(c.from.Moment, p.PastRevision) + " to " +
-		describeMoment(c.to.Moment, p.Revision)
+	sides := c.from.Moment.Describe(p.PastRevision) + " to " +
+		c.to.Moment.Describe(p.Revision)
 	if c.file != "" {
 		r.FromRevision, r.ToRevision = p.Revision, 0
 		sides = fmt.Sprintf("revision %d to the file", p.Revision)

@@ -1,9 +1,6 @@
 package keycmd
 
 import (
-	"fmt"
-	"time"
-
 	"github.com/spf13/pflag"
 
 	"github.com/kvorum/kvorum/internal/ops/moment"
@@ -16,15 +13,6 @@ const momentHelp = `
 A moment is a revision, a time such as 14:03 or 2026-12-20T14:03:07Z, or a duration before now such
 as 90m or 2d. A time without a zone is local, and one without a date is today, or yesterday if that
 is at most 12 hours ago. The member reads compacted history from its archive.`
-
-// describeMoment shows how a time was understood, because its date and zone may be implicit.
-func describeMoment(m subtree.Moment, revision int64) string {
-	if m.Time.IsZero() {
-		return fmt.Sprint("revision ", revision)
-	}
-	return fmt.Sprintf("revision %d (%s, %v ago)", revision, m.Time.Local().Format(time.RFC3339),
-		max(time.Since(m.Time), 0).Round(time.Second))
-}
 
 // checkOrder rejects two moments of the same kind in the wrong order.
 func checkOrder(firstName string, first moment.Flag, lastName string, last moment.Flag) error {

@@ -117,7 +117,7 @@ func (c *subtreeChange) run(
 	}
 	if p.PastRevision != 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "Returning from revision %d to %s.\n", p.Revision,
-			describeMoment(c.moment, p.PastRevision))
+			c.moment.Describe(p.PastRevision))
 	}
 	if err := c.check(cmd, p); err != nil {
 		return c.reject(cmd, p, err)

@@ -45,6 +45,15 @@ func (m Moment) Message() *keyspb.Moment {
 	return message
 }
 
+// Describe shows how a time was understood, because its date and zone may be implicit.
+func (m Moment) Describe(revision int64) string {
+	if m.Time.IsZero() {
+		return fmt.Sprint("revision ", revision)
+	}
+	return fmt.Sprintf("revision %d (%s, %v ago)", revision, m.Time.Local().Format(time.RFC3339),
+		max(time.Since(m.Time), 0).Round(time.Second))
+}
+
 // Flag is a pflag.Value for a Moment.
 type Flag struct {
 	Moment

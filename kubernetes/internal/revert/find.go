@@ -3,6 +3,7 @@ package revert
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -20,6 +21,9 @@ import (
 // maxPause is the longest time between two writes of one apply.
 const maxPause = 10 * time.Second
 
+// maxReplacement is the longest time from the deletion of an object to a creation that replaces it.
+const maxReplacement = 2 * time.Minute
+
 // controlPlane has the field managers of Kubernetes itself.
 var controlPlane = []string{
 	"kube-controller-manager", "kube-scheduler", "kube-apiserver", "kubelet",
@@ -33,7 +37,7 @@ var tools = []string{"kubectl", "helm", "argocd", "kustomize-controller", "kapp"
 // file.
 func LastApply(
 	ctx context.Context, r *history.Reader, s history.Selection, isOrdered bool,
-) (events []*history.Event, gaps []string, err error) {
+) (events []*history.Event, warnings []string, err error) {
 	var deletions []*history.Event
 	keep := func(e *history.Event) bool {
 		if !isUsers(e, s) || history.IsPlugin(e.Manager) {
@@ -48,7 +52,7 @@ func LastApply(
 	events, allGaps, err := r.Search(ctx, history.Query{Selection: s, Keep: keep},
 		history.Ago(time.Hour), history.Ago(24*time.Hour))
 	if len(events) == 0 {
-		return nil, allGaps.After(0), err
+		return nil, append(allGaps.After(0), mention(deletions)...), err
 	}
 	events = withoutReactions(events)
 	// Kubernetes has no record of an apply. It is a run of writes by one manager, in quick
@@ -65,20 +69,50 @@ func LastApply(
 		}
 		seen[e.Ref] = true
 	}
-	gaps = allGaps.After(events[first].Revision)
+	warnings = allGaps.After(events[first].Revision)
 	if first == 0 {
-		gaps = allGaps.After(0) // the apply may have begun in a gap
+		warnings = allGaps.After(0) // the apply may have begun in a gap
 	}
-	events = events[first:]
-	// An apply prunes last. The plan names those objects.
-	for _, e := range deletions {
-		isDuring := e.Revision > events[0].Revision && (e.Time.IsZero() || follows(e, last))
-		if isDuring && !seen[e.Ref] {
-			seen[e.Ref] = true
-			events = append(events, e)
+	events, later := withDeletions(events[first:], deletions)
+	return events, append(warnings, mention(later)...), err
+}
+
+// withDeletions adds the deletions that belong to an apply. It also returns those that follow it.
+func withDeletions(apply, deletions []*history.Event) (all, later []*history.Event) {
+	written := map[stored.Ref]*history.Event{}
+	for _, e := range apply {
+		written[e.Ref] = e
+	}
+	all = slices.Clone(apply)
+	first, last := apply[0], apply[len(apply)-1]
+	for _, d := range slices.Backward(deletions) {
+		// etcd has no time of a deletion, but also only a few minutes of history.
+		switch e := written[d.Ref]; {
+		case e != nil && e.Type == history.Created && d.Revision < e.Revision:
+			// "kubectl replace --force" deletes an object first, which must not count as new.
+			if d.Time.IsZero() || e.Time.Sub(d.Time) < maxReplacement {
+				all, written[d.Ref] = append(all, d), d
+			}
+		case e != nil, d.Revision < first.Revision:
+		case d.Time.IsZero() || follows(d, last):
+			// An apply prunes last. The plan names those objects.
+			all, written[d.Ref] = append(all, d), d
+		default:
+			later = append(later, d)
 		}
 	}
-	return events, gaps, err
+	slices.SortFunc(all, func(a, b *history.Event) int {
+		return cmp.Compare(a.Revision, b.Revision)
+	})
+	return all, later
+}
+
+func mention(deletions []*history.Event) []string {
+	if len(deletions) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("objects such as %v have been deleted, which only \"kubectl "+
+		"kvorum undelete\" takes back", deletions[0].Ref)}
 }
 
 // follows reports whether an event is known to have come soon after another.
@@ -105,6 +139,29 @@ func withoutReactions(events []*history.Event) []*history.Event {
 		}
 	}
 	return byTools
+}
+
+// CheckMoment rejects a revision at which a selected namespace did not exist. A revert to it would
+// delete all objects, and the cause is more likely a wrong time zone or unit.
+func CheckMoment(
+	ctx context.Context, r *history.Reader, s history.Selection, revision int64,
+) error {
+	checked := map[string]bool{"": true}
+	for _, pattern := range s {
+		if checked[pattern.Namespace] {
+			continue
+		}
+		checked[pattern.Namespace] = true
+		o, err := r.Object(ctx, revision, stored.NamespaceRef(pattern.Namespace))
+		if err != nil {
+			return err
+		}
+		if o == nil || stored.IsTerminating(o) {
+			return fmt.Errorf("the namespace %s did not exist then, or was being deleted: check "+
+				"its name, and choose a moment with \"kubectl kvorum history\"", pattern.Namespace)
+		}
+	}
+	return nil
 }
 
 // Since returns the changes of the selected objects after a revision.

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/kvorum/kvorum/kubernetes/internal/api"
@@ -42,6 +42,8 @@ type Item struct {
 	Err error
 	// Live is the current object, and Desired is the result of an update.
 	Live, Desired *unstructured.Unstructured
+	// IsWritten is set once the object has been updated or deleted.
+	IsWritten bool
 
 	// before and after enclose the changes. before is nil if they have created the object.
 	before, after *stored.Object
@@ -96,6 +98,8 @@ func (item *Item) decide() (Action, error) {
 	case isGone:
 		return Skipped, fmt.Errorf("it has been deleted: run \"kubectl kvorum undelete %v\"",
 			item.Ref)
+	case item.before != nil && stored.IsTerminating(item.before):
+		return Skipped, errors.New("it was being deleted at that moment")
 	case item.after == nil || (item.before == nil && item.after.GetUID() != item.Live.GetUID()):
 		return Skipped, errors.New("another object has taken its name")
 	case item.before == nil && item.mayHoldData():
@@ -124,6 +128,7 @@ func (item *Item) mayHoldData() bool {
 	policy := fields.Path{"spec", "persistentVolumeClaimRetentionPolicy", "whenDeleted"}
 	resource := item.Ref.Resource
 	return item.Ref.IsContainer() || resource == stored.Claims || resource == stored.Volumes ||
+		resource == stored.Secrets ||
 		stored.IsCustom(resource) || fields.Lookup(item.Live.Object, policy) == "Delete"
 }
 
@@ -152,6 +157,7 @@ func Apply(ctx context.Context, client *api.Client, items []*Item) {
 	for _, item := range slices.Backward(items) {
 		if item.Action == Delete {
 			item.Err = client.Delete(ctx, item.Ref, item.Live)
+			item.IsWritten = item.Err == nil
 		}
 	}
 }
@@ -161,29 +167,22 @@ func (item *Item) update(ctx context.Context, client *api.Client) error {
 	live, err := client.Modify(ctx, item.Ref, item.Live, Manager,
 		func(o *unstructured.Unstructured) {
 			left = item.undo(o)
-			if !stored.HasManager(o, Manager) {
-				o.SetManagedFields(append(o.GetManagedFields(), mark(o)))
-			}
+			stored.Mark(o, Manager)
 		})
+	if apierrors.IsInvalid(err) {
+		return fmt.Errorf("%w; an immutable field changes only if you replace the object, whose "+
+			"earlier version \"kubectl kvorum get\" prints", err)
+	}
 	if err != nil {
 		return err
 	}
+	item.IsWritten = true
 	// Otherwise, the next server-side apply of these fields would fail with a conflict.
 	item.Live, err = client.Modify(ctx, item.Ref, live, Manager,
 		func(o *unstructured.Unstructured) {
 			stored.RestoreManagers(o, item.before.GetManagedFields(), Manager)
 		})
 	return cmp.Or(err, left)
-}
-
-// mark returns an entry for the revert. The API server adds none for an update that only removes
-// fields, and drops one without fields, so this one claims an annotation that does not exist.
-func mark(o *unstructured.Unstructured) metav1.ManagedFieldsEntry {
-	return metav1.ManagedFieldsEntry{
-		Manager: Manager, Operation: metav1.ManagedFieldsOperationUpdate,
-		APIVersion: o.GetAPIVersion(), Time: new(metav1.Now()), FieldsType: "FieldsV1",
-		FieldsV1: metav1.NewFieldsV1(`{"f:metadata":{"f:annotations":{"f:kvorum.dev/revert":{}}}}`),
-	}
 }
 
 // Verify checks that the objects are still as the revert has left them, and records those that are

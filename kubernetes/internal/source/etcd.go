@@ -84,32 +84,42 @@ func (e *etcd) Changes(
 	ctx context.Context, ranges []Range, since moment.Moment, until int64, visit func(Change),
 ) (gaps Gaps, err error) {
 	first := max(since.Revision, 1) // without times, a duration selects all that etcd has
+	// Each watch takes etcd a tenth of a second, so one covers all ranges.
+	hull := ranges[0]
 	for _, r := range ranges {
-		err := e.watch(ctx, r, first, until, visit)
-		if compacted, ok := errors.AsType[*client.CompactedError](err); ok && gaps == nil {
-			gaps = Gaps{{Last: compacted.Revision, Reason: "etcd has compacted them"}}
-			// The change at that revision has lost its previous value.
-			first = compacted.Revision + 1
-			err = e.watch(ctx, r, first, until, visit)
-		}
-		if err != nil {
-			return nil, err
-		}
+		hull = Range{Start: min(hull.Start, r.Start), End: max(hull.End, r.End)}
 	}
-	return gaps, nil
+	hasBegun := false
+	for {
+		err := e.watch(ctx, hull, first, until, func(c Change) {
+			if contains(ranges, c.Key) {
+				hasBegun = true
+				visit(c)
+			}
+		})
+		compacted, isCompacted := errors.AsType[*client.CompactedError](err)
+		switch {
+		case !isCompacted:
+			return gaps, err
+		case hasBegun:
+			return nil, errOvertaken
+		}
+		gaps = Gaps{{Last: compacted.Revision, Reason: "etcd has compacted them"}}
+		// The change at that revision has lost its previous value.
+		first = max(first, compacted.Revision) + 1
+	}
 }
 
 var errOvertaken = errors.New("etcd compacted its history during the read: run the command again")
 
-// watch lists the changes of the revisions from first to last. It returns a CompactedError only if
-// it has not listed any.
+// watch lists the changes of the revisions from first to last.
 func (e *etcd) watch(ctx context.Context, r Range, first, last int64, visit func(Change)) error {
 	if first > last {
 		return nil
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	errDone, hasBegun := errors.New("done"), false
+	errDone := errors.New("done")
 	err := e.client.Watch(ctx, client.Watch{
 		Request: &pb.WatchCreateRequest{
 			Key: []byte(r.Start), RangeEnd: []byte(r.End), StartRevision: first, PrevKv: true,
@@ -130,7 +140,6 @@ func (e *etcd) watch(ctx context.Context, r Range, first, last int64, visit func
 				if event.PrevKv == nil && event.Kv.Version != 1 {
 					return errOvertaken // the change would look like a creation
 				}
-				hasBegun = true
 				visit(Change{
 					Key: string(event.Kv.Key), Revision: event.Kv.ModRevision,
 					Previous: event.PrevKv.GetValue(), Value: event.Kv.Value,
@@ -139,12 +148,8 @@ func (e *etcd) watch(ctx context.Context, r Range, first, last int64, visit func
 			return nil
 		},
 	})
-	_, isCompacted := errors.AsType[*client.CompactedError](err)
-	switch {
-	case errors.Is(err, errDone):
+	if errors.Is(err, errDone) {
 		return nil
-	case isCompacted && hasBegun:
-		return errOvertaken
 	}
 	return cmp.Or(context.Cause(ctx), err)
 }

@@ -48,6 +48,9 @@ func (s *snapshot) load() error {
 		// A copy of etcd's member/snap/db has no hash. Its header still reveals a truncation.
 		s.reader, err = etcdsnap.NewReader(s.Name(), s.File, info.Size(), true)
 	}
+	if errors.Is(err, etcdsnap.ErrNotSnapshot) {
+		return fmt.Errorf("%w: if it is compressed, decompress it first", err)
+	}
 	if err != nil {
 		return err
 	}

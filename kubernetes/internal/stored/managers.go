@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
 // HasManager reports whether the managedFields of an object name a field manager.
@@ -13,6 +14,20 @@ func HasManager(o metav1.Object, manager string) bool {
 	return slices.ContainsFunc(o.GetManagedFields(), func(m metav1.ManagedFieldsEntry) bool {
 		return m.Manager == manager
 	})
+}
+
+// Mark makes sure that a write leaves a manager in the managedFields of an object. The API server
+// adds none for a write that sets no field, or to an object that has no manager. It also drops an
+// entry without fields, so this one claims an annotation that does not exist.
+func Mark(o *unstructured.Unstructured, manager string) {
+	if HasManager(o, manager) {
+		return
+	}
+	o.SetManagedFields(append(o.GetManagedFields(), metav1.ManagedFieldsEntry{
+		Manager: manager, Operation: metav1.ManagedFieldsOperationUpdate,
+		APIVersion: o.GetAPIVersion(), Time: new(metav1.Now()), FieldsType: "FieldsV1",
+		FieldsV1: metav1.NewFieldsV1(`{"f:metadata":{"f:annotations":{"f:kvorum.dev/undo":{}}}}`),
+	}))
 }
 
 // IsSameManager reports whether the API server would merge two entries of managedFields.

@@ -37,6 +37,8 @@ type Applier struct {
 	Timeout time.Duration
 	// Progress is called with the number of complete objects, by one goroutine at a time.
 	Progress func(done int)
+	// Waiting is called once, with the first object that waits for a webhook.
+	Waiting func(*Item)
 
 	// missingData has the Secrets and claims whose creation has failed in this round.
 	missingData []*Item
@@ -57,10 +59,12 @@ func (a *Applier) Apply(ctx context.Context) error {
 		if err := a.runRound(ctx, items); err != nil {
 			return err
 		}
-		if deadline.IsZero() {
+		deferred := slices.IndexFunc(items, (*Item).isDeferred)
+		if deferred >= 0 && deadline.IsZero() {
 			deadline = time.Now().Add(a.Timeout)
+			a.Waiting(items[deferred])
 		}
-		if !slices.ContainsFunc(items, (*Item).isDeferred) || time.Now().After(deadline) {
+		if deferred < 0 || time.Now().After(deadline) {
 			break
 		}
 		if !wait.For(ctx, 2*retryInterval) {
@@ -197,6 +201,7 @@ func (a *Applier) checkData(item *Item) error {
 
 func (a *Applier) post(ctx context.Context, item *Item) error {
 	o := item.desired.DeepCopy()
+	stored.Mark(o, Manager)
 	if status := a.statusOf(item); status != nil && stored.IsCustom(item.Ref.Resource) {
 		o.Object["status"] = status // ignored if the status is a subresource
 	}
@@ -216,7 +221,7 @@ func (a *Applier) post(ctx context.Context, item *Item) error {
 		return err
 	}
 	item.live = live
-	if !item.mayComplete(live) && !isBlank(&item.original.Unstructured) {
+	if !item.mayComplete(live) {
 		a.Plan.keep(item)
 	}
 	return nil
@@ -224,15 +229,14 @@ func (a *Applier) post(ctx context.Context, item *Item) error {
 
 // fillPlaceholder gives the default service account its fields.
 func (item *Item) fillPlaceholder(live *unstructured.Unstructured) {
-	if !isBlank(live) {
+	if !isBlank(live) || stored.HasManager(live, Manager) {
 		return
 	}
 	uid, version := live.GetUID(), live.GetResourceVersion()
-	if !isBlank(item.desired) {
-		live.Object = item.desired.DeepCopy().Object
-		live.SetUID(uid)
-		live.SetResourceVersion(version)
-	}
+	live.Object = item.desired.DeepCopy().Object
+	live.SetUID(uid)
+	live.SetResourceVersion(version)
+	stored.Mark(live, Manager)
 }
 
 func (a *Applier) awaitEstablished(ctx context.Context, item *Item) error {

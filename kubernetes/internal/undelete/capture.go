@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/kvorum/kvorum/internal/ops/moment"
@@ -227,37 +228,35 @@ func (c *Capture) fill(ctx context.Context, r *history.Reader, covered map[types
 	return nil
 }
 
-// scope is where the dependents of some objects can be.
-type scope struct {
-	isEverything bool
-	// containers has Namespaces and CRDs. With isClusterWide, all cluster-scoped objects are added.
-	containers    map[stored.Ref]bool
-	isClusterWide bool
-}
+// CheckCurrent rejects the capture of a Namespace or a CRD that has returned, and has lost objects
+// again. The user may mean either accident, and the earlier one would bring outdated objects back.
+func (c *Capture) CheckCurrent(ctx context.Context, r *history.Reader, liveUID types.UID) error {
+	if !c.Root.IsContainer() || c.IsEarlier || liveUID == "" {
+		return nil
+	}
+	contents := stored.Ref{Namespace: c.Root.Name}
+	if c.Root.Resource == stored.CRDs {
+		contents = stored.Ref{Resource: schema.ParseGroupResource(c.Root.Name)}
+	}
 
-func scopeOf(owners map[stored.Ref]bool) scope {
-	s := scope{containers: map[stored.Ref]bool{}}
-	for ref := range owners {
-		switch {
-		case ref.IsContainer():
-			// A Namespace could own an object in another one. That is too rare to read the whole
-			// cluster for.
-			s.containers[ref], s.isClusterWide = true, true
-		case ref.Namespace != "":
-			s.containers[stored.NamespaceRef(ref.Namespace)] = true
-		default:
-			return scope{isEverything: true}
+	events, _, err := r.Events(ctx, history.Query{
+		Selection: history.Selection{c.Root, contents},
+		Since:     moment.Moment{Revision: c.Revision + 1},
+		Keep: func(e *history.Event) bool {
+			isLoss := e.BeginsDeletion() && (e.Err != nil || !e.Object().IsRebuilt())
+			return isLoss || (e.Ref == c.Root && e.Type == history.Created)
+		},
+	})
+	hasReturned := false
+	for _, e := range events {
+		if e.Type == history.Created {
+			hasReturned = true
+		} else if hasReturned {
+			return fmt.Errorf("%v has returned since its deletion, and objects such as %s were "+
+				"deleted after that. To bring those back, find them with \"kubectl kvorum "+
+				"deleted\", and add --at with a moment before them. For the older objects, "+
+				"add --at=%d", c.Root, e.Ref.Argument(), c.Revision)
 		}
 	}
-	return s
-}
-
-func (s scope) contains(ref stored.Ref) bool {
-	return s.isEverything || (s.isClusterWide && ref.Namespace == "") ||
-		slices.ContainsFunc(ref.Containers(), func(c stored.Ref) bool { return s.containers[c] })
-}
-
-func (s scope) equals(other scope) bool {
-	return s.isEverything == other.isEverything && s.isClusterWide == other.isClusterWide &&
-		maps.Equal(s.containers, other.containers)
+	return err
 }

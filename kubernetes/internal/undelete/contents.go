@@ -16,6 +16,7 @@ type Contents struct {
 	objects map[stored.Ref]*stored.Object
 	// unreadable has the objects that cannot be decoded, whose owners are therefore unknown.
 	unreadable map[stored.Ref]error
+	roots      []stored.Ref
 	// isEarlier is set if that of a capture is.
 	isEarlier bool
 }
@@ -38,6 +39,7 @@ func Decode(ctx context.Context, codec *stored.Codec, captures []*Capture) *Cont
 		one := newContents()
 		one.decode(ctx, codec, values)
 		maps.Copy(all.unreadable, one.unreadable)
+		all.roots = append(all.roots, c.Root)
 		all.isEarlier = all.isEarlier || c.IsEarlier
 		// A saved capture can hold objects that were unreadable then, and now prove to be
 		// unrelated.
@@ -68,6 +70,12 @@ func (c *Contents) decode(ctx context.Context, codec *stored.Codec, values map[s
 			c.objects[ref] = o
 		}
 	}
+}
+
+// isCertain reports whether an object belongs to a capture, whatever its owners are.
+func (c *Contents) isCertain(ref stored.Ref) bool {
+	isIncluded := func(container stored.Ref) bool { return c.objects[container] != nil }
+	return slices.Contains(c.roots, ref) || slices.ContainsFunc(ref.Containers(), isIncluded)
 }
 
 // dependentsOf returns root and all objects that Kubernetes deletes with it.

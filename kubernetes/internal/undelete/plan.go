@@ -74,6 +74,9 @@ func NewPlan(c *Contents, s *Survey) *Plan {
 	for ref, err := range c.unreadable {
 		namespace := c.objects[stored.NamespaceRef(ref.Namespace)]
 		switch {
+		case s.live[ref] == nil && !c.isCertain(ref):
+			err = fmt.Errorf("it may be a dependent, but %w", err)
+			p.Items = append(p.Items, &Item{Ref: ref, Action: Skipped, Err: err})
 		case s.live[ref] == nil:
 			p.Items = append(p.Items, &Item{Ref: ref, Action: Skipped, Err: err})
 		case namespace != nil && !isSameAndIntact(s.live[namespace.Ref], namespace.GetUID()):
@@ -161,8 +164,9 @@ func (p *Plan) keep(item *Item) {
 	case len(paths) == 0:
 	case item.holdsData():
 		// It may be a generated password or an empty volume, and the plan the last copy of the old.
-		item.Err = fmt.Errorf("a new object has its name, and differs in %s: the old one returns "+
-			"only if you delete that", fields.Summary(paths))
+		item.Err = fmt.Errorf("a new object has its name, and differs in %s: if nothing needs "+
+			"it, run \"kubectl delete %v\", and this command again", fields.Summary(paths),
+			item.Ref)
 	default:
 		item.note("a new object has its name and is kept, but differs in %s", fields.Summary(paths))
 	}
@@ -189,12 +193,10 @@ func (item *Item) mayComplete(live *unstructured.Unstructured) bool {
 	if stored.HasManager(live, Manager) {
 		return true
 	}
-	// An object without fields has no manager, so it cannot carry the mark. Kubernetes also creates
-	// such a service account in each new namespace.
+	// Kubernetes creates this account in each new namespace.
 	isDefaultAccount := item.Ref.Argument() == "serviceaccounts/default"
 	isNew := live.GetUID() != item.original.GetUID()
-	hasMore := !isBlank(&item.original.Unstructured)
-	return isNew && isBlank(live) && hasMore && (isDefaultAccount || isBlank(item.desired))
+	return isDefaultAccount && isNew && isBlank(live) && !isBlank(&item.original.Unstructured)
 }
 
 func isBlank(o *unstructured.Unstructured) bool {

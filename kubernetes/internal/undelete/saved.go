@@ -65,7 +65,8 @@ func (f SavedFile) Load(cluster types.UID) ([]*Capture, error) {
 	}
 	var content savedContent
 	if err := json.Unmarshal(data, &content); err != nil || content.Format != savedFormat {
-		return nil, fmt.Errorf("the saved plan %s is corrupt, or from a later release", f)
+		return nil, fmt.Errorf("the saved plan %s is corrupt, or from a later release: move it "+
+			"away to start again", f)
 	}
 	if content.Cluster != cluster {
 		return nil, fmt.Errorf("the saved plan %s belongs to another cluster: check --context", f)
