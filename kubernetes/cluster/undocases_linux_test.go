@@ -92,6 +92,7 @@ func tryDependents(u *undoPlane, ns string) {
 	u.checkRestored(original, damaged)
 }
 
+// tryTakenAddress restores a Service whose address another one has taken. It gets a new address.
 func tryTakenAddress(u *undoPlane, ns string) {
 	const ports = "ports: [{port: 80}]"
 	old := u.create(serviceManifest, ns, "old", ports)
@@ -99,13 +100,11 @@ func tryTakenAddress(u *undoPlane, ns string) {
 	u.remove(old)
 	taker := u.create(serviceManifest, ns, "new", ports+", clusterIP: "+address)
 
-	stdout, stderr := u.runPlugin(1, "undelete", "service", "old", "-n", ns, "--yes")
+	stdout, stderr := u.runPlugin(0, "undelete", "service", "old", "-n", ns, "--yes")
 	u.checkMentions(stdout+stderr, address)
 	u.checkSame(taker)
-	addresses := u.mustKubectl("get", "services", "-n", ns, "-o",
-		"jsonpath={.items[*].spec.clusterIP}")
-	if strings.Count(addresses+" ", address+" ") != 1 {
-		u.t.Errorf("expected one Service with the address %s, found: %s", address, addresses)
+	if got := field(u.get(old), "spec.clusterIP"); got == address || got == "" {
+		u.t.Errorf("the restored Service has the address %q, expected a new one", got)
 	}
 }
 

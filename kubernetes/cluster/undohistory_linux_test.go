@@ -38,14 +38,15 @@ func (u *undoPlane) checkHistory(resource, manifest, keyPrefix, valuePrefix stri
 	u.remove(first)
 	u.compact()
 
-	for _, want := range []*object{first, second} {
+	for _, version := range []*object{first, second} {
+		// The plugin omits these fields, so that its output can be applied.
+		want := version.DeepCopy()
+		want.SetManagedFields(nil)
+		want.SetResourceVersion("")
 		for _, format := range []string{"json", "yaml"} {
 			out, _ := u.runPlugin(0, "get", resource, name, "-n", "shop", "-o", format,
-				"--at", want.GetResourceVersion())
+				"--at", version.GetResourceVersion())
 			got := u.parse("%s", out)
-			// Like kubectl, the plugin may omit the managed fields.
-			got.SetManagedFields(nil)
-			want.SetManagedFields(nil)
 			if found := differences("", want.Object, got.Object); len(found) > 0 {
 				u.t.Errorf("%s differs from the API server's: %q", keyOf(want), found)
 			}

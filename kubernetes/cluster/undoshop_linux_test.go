@@ -18,7 +18,8 @@ var widgetResource = schema.GroupVersionResource{
 const (
 	deploymentManifest = `{apiVersion: apps/v1, kind: Deployment,
 		metadata: {namespace: %s, name: %s, %s},
-		spec: {replicas: 2, selector: {matchLabels: {app: %[2]s}}, template: {
+		spec: {replicas: 2, progressDeadlineSeconds: 86400,
+			selector: {matchLabels: {app: %[2]s}}, template: {
 			metadata: {labels: {app: %[2]s}},
 			spec: {containers: [{name: app, image: "app:%[4]v"}]}}}}`
 	configManifest = `{apiVersion: v1, kind: ConfigMap, metadata: {namespace: %s, name: %s, %s},
