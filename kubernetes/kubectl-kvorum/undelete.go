@@ -249,8 +249,8 @@ func (u *undeleter) apply(ctx context.Context, plan *undelete.Plan) error {
 			restored = done
 			u.progress.Show("Restored %d of %d objects", done, total)
 		},
-		Waiting: func(item *undelete.Item) {
-			u.warn(fmt.Sprintf("retrying %v for up to %v: %v", item.Ref, u.timeout, item.Err))
+		Waiting: func(ref stored.Ref, err error) {
+			u.warn(fmt.Sprintf("retrying %v for up to %v: %v", ref, u.timeout, err))
 		},
 	}
 	err := applier.Apply(ctx)

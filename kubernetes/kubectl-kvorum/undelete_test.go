@@ -252,3 +252,16 @@ func TestUndeleteDoesNotRepeatARepairedAccident(t *testing.T) {
 	c.expect(1, "undelete ns shop --yes", "services/web were deleted after that", "add --at=13")
 	c.expect(0, "undelete ns shop --yes --at=13", "Restored 1 object")
 }
+
+func TestUndeleteFollowsAClusterScopedOwner(t *testing.T) {
+	c := newShop(t)
+	c.apply("tenancy", strings.NewReplacer("\t", " ", "Namespaced", "Cluster").Replace(widgetCRD),
+		"Widget /tenant: spec: {}", "Namespace /team < Widget /tenant",
+		"ConfigMap team/cfg: data: {a: b}", "ConfigMap shop/mirror < Widget /tenant: data: {a: b}")
+	want := c.dump()
+	c.delete(refOf("Widget /tenant"))
+	c.expect(0, "undelete wd tenant --yes", "Restored 4 objects")
+	if got := c.dump(); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}

@@ -79,19 +79,23 @@ func (r *Reader) Values(
 	if slices.ContainsFunc(s, func(p stored.Ref) bool { return p.Resource.Empty() }) {
 		want = func(ref stored.Ref) bool { return s.Index(ref) >= 0 }
 	}
-	return r.read(ctx, revision, s.ranges(r.Codec.Layout, false), want)
+	values := map[stored.Ref][]byte{}
+	err := r.read(ctx, revision, s.ranges(r.Codec.Layout, false), want,
+		func(ref stored.Ref, value []byte) { values[ref] = value })
+	return values, err
 }
 
-// ValuesWhere is like Values, for all objects for which want returns true.
-func (r *Reader) ValuesWhere(
-	ctx context.Context, revision int64, want func(stored.Ref) bool,
-) (map[stored.Ref][]byte, error) {
-	return r.read(ctx, revision, everything(r.Codec.Layout, false), want)
+// Each calls visit with the stored values, at a revision, of all objects that want accepts.
+func (r *Reader) Each(
+	ctx context.Context, revision int64, want func(stored.Ref) bool, visit func(stored.Ref, []byte),
+) error {
+	return r.read(ctx, revision, everything(r.Codec.Layout, false), want, visit)
 }
 
 func (r *Reader) read(
 	ctx context.Context, revision int64, ranges []source.Range, want func(stored.Ref) bool,
-) (map[stored.Ref][]byte, error) {
+	visit func(stored.Ref, []byte),
+) error {
 	var wantKey func(string) bool
 	if want != nil {
 		wantKey = func(key string) bool {
@@ -99,13 +103,11 @@ func (r *Reader) read(
 			return ok && want(ref)
 		}
 	}
-	values := map[stored.Ref][]byte{}
-	err := r.Source.Read(ctx, revision, ranges, wantKey, func(key string, value []byte) {
+	return r.Source.Read(ctx, revision, ranges, wantKey, func(key string, value []byte) {
 		if ref, ok := r.Codec.Layout.Parse(key); ok {
-			values[ref] = value
+			visit(ref, value)
 		}
 	})
-	return values, err
 }
 
 // Object returns an object at a revision, or nil if it did not exist.

@@ -37,14 +37,15 @@ type Applier struct {
 	Timeout time.Duration
 	// Progress is called with the number of complete objects, by one goroutine at a time.
 	Progress func(done int)
-	// Waiting is called once, with the first object that waits for a webhook.
-	Waiting func(*Item)
+	// Waiting is called once, with the first failure that is retried.
+	Waiting func(stored.Ref, error)
 
 	// missingData has the Secrets and claims whose creation has failed in this round.
 	missingData []*Item
 
-	mu   sync.Mutex // guards Plan.uids, done and the calls of Progress
-	done int
+	mu        sync.Mutex // guards Plan.uids, the fields below and the callbacks
+	done      int
+	hasWaited bool
 }
 
 // Apply restores the objects. It returns an error only if it cannot continue with any of them.
@@ -62,7 +63,7 @@ func (a *Applier) Apply(ctx context.Context) error {
 		deferred := slices.IndexFunc(items, (*Item).isDeferred)
 		if deferred >= 0 && deadline.IsZero() {
 			deadline = time.Now().Add(a.Timeout)
-			a.Waiting(items[deferred])
+			a.reportWaiting(items[deferred], items[deferred].Err)
 		}
 		if deferred < 0 || time.Now().After(deadline) {
 			break
@@ -137,7 +138,10 @@ func (a *Applier) each(
 			case isDown && elapsed > a.Timeout:
 				// The later waves must not overtake this object.
 				return fmt.Errorf("failed to restore %v: %w", item.Ref, err)
-			case isDown, isEarly && elapsed < crdDelay:
+			case isDown:
+				a.reportWaiting(item, err)
+				wait.For(ctx, retryInterval)
+			case isEarly && elapsed < crdDelay:
 				wait.For(ctx, retryInterval)
 			default:
 				item.Err = err
@@ -145,6 +149,15 @@ func (a *Applier) each(
 			}
 		}
 	})
+}
+
+func (a *Applier) reportWaiting(item *Item, err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !a.hasWaited {
+		a.hasWaited = true
+		a.Waiting(item.Ref, err)
+	}
 }
 
 // create makes an object exist, with its status.

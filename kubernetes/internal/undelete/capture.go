@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -192,37 +191,43 @@ func (c *Capture) noteEarlierDeletions(ctx context.Context, r *history.Reader, a
 // fill reads the values of the root and of all that its deletion has deleted, and adds their UIDs
 // to covered.
 func (c *Capture) fill(ctx context.Context, r *history.Reader, covered map[types.UID]bool) error {
-	values, err := r.Values(ctx, c.Revision, history.Selection{c.Root})
-	if err != nil {
-		return err
-	}
-	known := newContents()
-	known.decode(ctx, r.Codec, values)
-	// Each object that joins can have dependents in a further namespace.
+	g, values := newGraph(r.Codec), map[stored.Ref][]byte{}
 	var searched scope
+	// Each object that joins can have dependents in a further namespace.
 	for {
-		next := scopeOf(known.dependentsOf(c.Root))
+		next := scopeOf(g.dependentsOf(c.Root))
 		if next.equals(searched) {
 			break
 		}
-		more, err := r.ValuesWhere(ctx, c.Revision, func(ref stored.Ref) bool {
-			return next.contains(ref) && !searched.contains(ref)
+		isNew := func(ref stored.Ref) bool { return next.contains(ref) && !searched.contains(ref) }
+		err := r.Each(ctx, c.Revision, isNew, func(ref stored.Ref, value []byte) {
+			g.add(ctx, ref, value)
+			// A whole cluster may not fit in memory, so its few members are read again.
+			if !next.isEverything {
+				values[ref] = value
+			}
 		})
 		if err != nil {
 			return err
 		}
-		known.decode(ctx, r.Codec, more)
-		maps.Copy(values, more)
 		searched = next
 	}
+	members := g.dependentsOf(c.Root)
+	isKept := func(ref stored.Ref) bool { return members[ref] || g.unreadable[ref] != nil }
+	if searched.isEverything {
+		err := r.Each(ctx, c.Revision, isKept,
+			func(ref stored.Ref, value []byte) { values[ref] = value })
+		if err != nil {
+			return err
+		}
+	}
 	c.Values = map[string][]byte{}
-	members := known.dependentsOf(c.Root)
 	for ref, value := range values {
-		if members[ref] || known.unreadable[ref] != nil {
+		if isKept(ref) {
 			c.Values[r.Codec.Layout.Key(ref)] = value
 		}
-		if o := known.objects[ref]; members[ref] && o != nil {
-			covered[o.GetUID()] = true
+		if members[ref] && g.uids[ref] != "" {
+			covered[g.uids[ref]] = true
 		}
 	}
 	return nil
