@@ -128,6 +128,12 @@ func (u *undeleter) roots(ctx context.Context, args []string) (history.Selection
 	if slices.ContainsFunc(roots, func(ref stored.Ref) bool { return ref.Name == "" }) {
 		return nil, usage.Errorf("specify a type and a name: \"kubectl kvorum deleted\" lists them")
 	}
+	if slices.ContainsFunc(roots, func(ref stored.Ref) bool {
+		return stored.IsEphemeral(ref.Resource)
+	}) {
+		return nil, usage.Errorf("events and leases are not restored: \"kubectl kvorum get\" " +
+			"prints them")
+	}
 	return roots, err
 }
 

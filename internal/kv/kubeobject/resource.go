@@ -66,3 +66,13 @@ func (r Resource) EtcdPrefix() string { return r.KeyPrefix[:len(r.KeyPrefix)-len
 func IsGroup(path string) bool {
 	return strings.Contains(path, ".") && !strings.Contains(path, "/")
 }
+
+// BuiltInPath returns the path of the built-in resource with a plural name.
+func BuiltInPath(plural string) string {
+	for path, name := range legacyNames {
+		if name == plural {
+			return path
+		}
+	}
+	return plural
+}

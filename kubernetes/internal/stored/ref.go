@@ -12,6 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/kubernetes/scheme"
+
+	"github.com/kvorum/kvorum/internal/kv/kubeobject"
 )
 
 // The resources that more than one package treats specially.
@@ -84,12 +86,6 @@ func hasGroupInKey(resource schema.GroupResource) bool {
 //	GROUP/PLURAL/[NAMESPACE/]NAME    custom resources, CRDs and APIServices; a group has a dot
 type Layout string
 
-// legacyPaths has the built-in resources whose path is not their plural.
-var legacyPaths = map[string]string{
-	"nodes": "minions", "replicationcontrollers": "controllers", "ingresses": "ingress",
-	"services": "services/specs", "endpoints": "services/endpoints",
-}
-
 // privatePaths hold the API server's own bookkeeping, which it does not serve.
 var privatePaths = []string{"ranges", "masterleases", "peerserverleases"}
 
@@ -106,7 +102,7 @@ func (l Layout) NoisyPrefixes() (prefixes []string) {
 // Key returns the key of an object. Without a name, it returns the prefix of all objects of the
 // resource, or of those in the namespace.
 func (l Layout) Key(r Ref) string {
-	path := cmp.Or(legacyPaths[r.Resource.Resource], r.Resource.Resource)
+	path := kubeobject.BuiltInPath(r.Resource.Resource)
 	if hasGroupInKey(r.Resource) {
 		path = r.Resource.Group + "/" + r.Resource.Resource
 	}
@@ -152,7 +148,7 @@ var builtIn = sync.OnceValue(func() map[string]schema.GroupResource {
 	for _, kind := range slices.SortedFunc(maps.Keys(types), byText) {
 		_, hasMetadata := reflect.New(types[kind]).Interface().(metav1.Object)
 		plural, _ := meta.UnsafeGuessKindToResource(kind)
-		path := cmp.Or(legacyPaths[plural.Resource], plural.Resource)
+		path := kubeobject.BuiltInPath(plural.Resource)
 		// The group "extensions" has only retired copies of other groups' resources. The core
 		// group sorts first, and so keeps the events that it shares with events.k8s.io.
 		if hasMetadata && resources[path].Empty() && kind.Group != "extensions" {

@@ -31,9 +31,7 @@ func newGraph(codec *stored.Codec) *graph {
 
 // add returns the decoded object, or nil if it cannot be restored.
 func (g *graph) add(ctx context.Context, ref stored.Ref, value []byte) *stored.Object {
-	if stored.IsEphemeral(ref.Resource) {
-		return nil
-	}
+
 	o, err := g.codec.Decode(ctx, ref, value)
 	if err != nil {
 		g.unreadable[ref] = err

@@ -124,6 +124,10 @@ func (p *Plan) Count(action Action) (n int) {
 func (p *Plan) decide(item *Item, c *Contents, s *Survey) {
 	if p.isRebuilt(item.original) {
 		item.Action = Rebuilt
+		if slices.Contains(c.roots, item.Ref) {
+			item.note("is not restored, because controllers create such objects when they are " +
+				"needed")
+		}
 		return
 	}
 	item.Action = Restore
