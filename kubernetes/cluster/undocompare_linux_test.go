@@ -108,10 +108,10 @@ func (s clusterState) fields(damaged clusterState) map[string]any {
 	for key, o := range s {
 		survived := damaged[key] != nil
 		switch {
-		case survived && o.GetKind() != "PersistentVolume":
-			all[key] = o.Object
+		case survived && (o.GetKind() == "PersistentVolume" || o.GetKind() == "ResourceQuota"):
+			all[key] = nameUIDs(rewrittenFields(o), keys)
 		case survived:
-			all[key] = nameUIDs(volumeFields(o), keys)
+			all[key] = o.Object
 		case !isRebuilt(o):
 			all[key] = nameUIDs(restoredFields(o), keys)
 		case o.GetKind() == "Pod":
@@ -163,13 +163,14 @@ func restoredFields(original *object) map[string]any {
 	return o.Object
 }
 
-// volumeFields returns a volume without the fields that change when it is bound again.
-func volumeFields(original *object) map[string]any {
+// rewrittenFields returns a volume or a quota without the traces of writes. Their controllers
+// update them when claims and pods are deleted, and again when those return.
+func rewrittenFields(original *object) map[string]any {
 	o := original.DeepCopy()
 	o.SetResourceVersion("")
 	o.SetManagedFields(nil)
 	unstructured.RemoveNestedField(o.Object, "spec", "claimRef", "resourceVersion")
-	o.Object["status"] = field(o, "status.phase")
+	unstructured.RemoveNestedField(o.Object, "status", "lastPhaseTransitionTime")
 	return o.Object
 }
 
