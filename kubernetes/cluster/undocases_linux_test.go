@@ -118,10 +118,10 @@ func tryLostVolume(u *undoPlane, ns string) {
 
 	stdout, stderr := u.runPlugin(1, "undelete", "pvc", "data", "-n", ns, "--yes")
 	u.checkMentions(stdout+stderr, volume)
-	empty := u.settledState()["PersistentVolume empty"]
-	if phase := field(empty, "status.phase"); phase != "Available" {
-		u.t.Errorf("the unrelated volume is %s", phase)
+	if got := field(u.get(claim), "spec.volumeName"); got != volume {
+		u.t.Errorf("the claim names the volume %q, expected %s", got, volume)
 	}
+	u.remove(claim) // settledState would wait until it is bound
 }
 
 // tryMissingKey restores a namespace without the key of its Secret, and then with the key.
