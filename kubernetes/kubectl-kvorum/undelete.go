@@ -230,11 +230,23 @@ func (u *undeleter) printPlan(plan *undelete.Plan) {
 
 // printNotes prints the notes that are new, and the errors of the items with an action.
 func (u *undeleter) printNotes(plan *undelete.Plan, failed ...undelete.Action) {
+	// A hundred equal notes would hide the one about a lost volume.
+	const maxRepeats = 3
+	counts := map[string]int{}
 	for _, item := range plan.Items {
 		for _, note := range item.Notes {
-			fmt.Fprintf(u.out, "Note: %v: %s\n", item.Ref, note)
+			counts[note]++
+			if counts[note] <= maxRepeats || u.isList {
+				fmt.Fprintf(u.out, "Note: %v: %s\n", item.Ref, note)
+			}
 		}
 		item.Notes = nil
+	}
+	for _, note := range slices.Sorted(maps.Keys(counts)) {
+		if counts[note] > maxRepeats && !u.isList {
+			fmt.Fprintf(u.out, "Note: each of %d more, which --list names: %s\n",
+				counts[note]-maxRepeats, note)
+		}
 	}
 	for _, item := range plan.Items {
 		if item.Err != nil && slices.Contains(failed, item.Action) {

@@ -268,3 +268,13 @@ func TestUndeleteFollowsAClusterScopedOwner(t *testing.T) {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
+
+func TestUndeleteSummarizesEqualNotes(t *testing.T) {
+	c := newShop(t)
+	for i := range 5 {
+		c.apply("helm", fmt.Sprintf("Pod shop/p%d: status: {phase: Failed}", i))
+	}
+	c.delete(refOf("Namespace /shop"))
+	c.expect(0, "undelete ns shop --dry-run", "pods/p2", "!pods/p3", "each of 2 more")
+	c.expect(0, "undelete ns shop --dry-run --list", "Note: pods/p4", "!each of")
+}
