@@ -184,7 +184,8 @@ func (u *undoPlane) runWithKills(args []string, afterKill func()) {
 		u.t.Logf("killed the plugin at write %d of its run", writes)
 		afterKill()
 		time.Sleep(2 * time.Second) // The controllers act on the partial restore.
-		writes = 1 + random.IntN(max(2**undoObjects / *undoKills, 1))
+		// An object takes up to four writes, so the kills reach the end of the restore.
+		writes = 1 + random.IntN(max(6**undoObjects / *undoKills, 1))
 	}
 	writesLeft.Store(1 << 62)
 	u.runPlugin(0, args...)
