@@ -49,6 +49,7 @@ func TestMessagesNameExistingCommandsAndFlags(t *testing.T) {
 	for _, name := range []string{"no-start", "now", "no-block"} { // from install.sh and systemctl
 		flags[name] = true
 	}
+	flags["all-changes"] = true // from the kubectl plugin
 	root := cli.NewRootCommand()
 	var walk func(cmd *cobra.Command)
 	walk = func(cmd *cobra.Command) {

@@ -33,6 +33,7 @@ func TestSuggestedCommandLinesParse(t *testing.T) {
 	root := cli.NewRootCommand()
 	scanned := make(map[string]bool)
 	check := func(at, text string) {
+		text = strings.ReplaceAll(text, "kubectl kvorum", "kubectl-kvorum") // another program
 		for _, m := range commandInText.FindAllStringSubmatch(text, -1) {
 			if strings.HasPrefix(m[1], "put --lease") {
 				continue // help texts that refer to the flag, or compute its value in a shell

@@ -52,7 +52,8 @@ func (e *KubernetesError) Error() string {
 		e.example.typedName())
 	if e.IsWriterUnknown {
 		text += "; if they were changed directly in the store, which the available history does " +
-			"not show, use \"kvorum subtree export --at\" and \"kvorum subtree import\""
+			"not show, use \"kvorum subtree export PREFIX --at MOMENT\" and " +
+			"\"kvorum subtree import\""
 	}
 	return text
 }

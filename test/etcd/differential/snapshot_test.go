@@ -118,8 +118,11 @@ func history(ctx context.Context, t *testing.T, s *side) {
 func (s *side) etcdctl(t *testing.T, args ...string) string {
 	t.Helper()
 	m := &snapshotTools{t: t}
-	return m.run(shared.etcdctl,
-		append([]string{"--endpoints=" + s.cluster.Members[0].Client}, args...)...)
+	// A login computes a bcrypt hash, which can exceed the default timeouts on a busy machine.
+	flags := []string{
+		"--endpoints=" + s.cluster.Members[0].Client, "--dial-timeout=1m", "--command-timeout=1m",
+	}
+	return m.run(shared.etcdctl, append(flags, args...)...)
 }
 
 // contents dumps a cluster's keys at every revision, and its leases, users and roles, as text.
