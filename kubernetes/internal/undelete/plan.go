@@ -168,9 +168,9 @@ func (p *Plan) keep(item *Item) {
 	case len(paths) == 0:
 	case item.holdsData():
 		// It may be a generated password or an empty volume, and the plan the last copy of the old.
-		item.Err = fmt.Errorf("a new object has its name, and differs in %s: if nothing needs "+
-			"it, run \"kubectl delete %v\", and this command again", fields.Summary(paths),
-			item.Ref)
+		// It may also be in use, so the error has no command to paste.
+		item.Err = fmt.Errorf("a new object has its name, and differs in %s: to get the old one, "+
+			"save the new one's data, delete it, and run the command again", fields.Summary(paths))
 	default:
 		item.note("a new object has its name and is kept, but differs in %s", fields.Summary(paths))
 	}
