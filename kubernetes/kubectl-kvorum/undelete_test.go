@@ -96,6 +96,7 @@ func TestUndeleteGivesControllersNoReasonToAct(t *testing.T) {
 	c.expect(0, "undelete ns shop --yes", "Restored 9 objects")
 	for _, order := range [][2]string{
 		{"PUT persistentvolumes/disk", "POST persistentvolumeclaims/data -n shop"},
+		{"POST jobs.batch/once -n shop", "PUT jobs.batch/once -n shop status"},
 		{"POST secrets/db -n shop", "POST replicasets.apps/web-1 -n shop"},
 		{"POST replicasets.apps/web-1 -n shop", "POST deployments.apps/web -n shop"},
 		{"POST deployments.apps/web -n shop", "POST widgets.example.com/app -n shop"},
