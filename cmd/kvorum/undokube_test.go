@@ -40,7 +40,8 @@ func TestUndoRejectsTheWritesOfKubernetes(t *testing.T) {
 		"--revert 8 --yes":            "undelete widgets.example.com/w --etcd-prefix=/k",
 	} {
 		expectOutput(t, s, "undo "+line, exitFailure, fmt.Sprintf(
-			"run:\n  kubectl kvorum %s --etcd-servers=%s\nkvorum: nothing was written", want, s.client))
+			"run:\n  kubectl kvorum %s --etcd-servers=%s\nkvorum: nothing was written",
+			want, s.client))
 	}
 	expectOutput(t, s, "get --prefix / -o json", 0, `"revision": ?8\b`)
 

@@ -86,6 +86,11 @@ func (u *undeleter) run(ctx context.Context, args []string) error {
 	}
 	u.progress.End()
 	for _, c := range captures {
+		// Under another prefix, the plan would look finished, and its file would be deleted.
+		if c.Values[codec.Layout.Key(c.Root)] == nil {
+			return usage.Errorf("the plan has no %v under %s: specify the --etcd-prefix of the "+
+				"first run", c.Root, codec.Layout)
+		}
 		fmt.Fprintf(u.out, "%v as of %s, %s.\n", c.Root, u.at.Describe(c.Revision), c.Moment)
 		for _, note := range c.Notes {
 			fmt.Fprintln(u.out, note)

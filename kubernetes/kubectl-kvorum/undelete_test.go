@@ -244,6 +244,7 @@ func TestUndeleteKeepsTheOnlyCopy(t *testing.T) {
 	if advice == "" {
 		t.Fatalf("the earlier plan is not named:\n%s", out)
 	}
+	c.expect(2, advice+" --yes --etcd-prefix=/other", "specify the --etcd-prefix")
 	c.expect(0, advice+" --yes", "Restored 8 objects")
 	c.expect(2, advice, "does not exist")
 }

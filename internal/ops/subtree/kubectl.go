@@ -134,7 +134,7 @@ func (o objectChange) command() (_ kubectlCommand, name string, ok bool) {
 		flags = " -n " + textutil.ShellWord(o.Namespace) + flags
 	}
 	switch {
-	// Whoever can create an object chooses its name, which must not act as a flag or on a terminal.
+	// An object's name is untrusted. It must not act as a flag, or control a terminal.
 	case o.isDerived() || strings.HasPrefix(o.Name, "-") || !isPrintable(o.typedName()+flags):
 	case o.action == Create && o.Resource.Path == namespacesPath:
 		return kubectlCommand{"undelete namespace", flags}, o.Name, true

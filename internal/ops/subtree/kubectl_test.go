@@ -34,7 +34,8 @@ func TestKubectlCommands(t *testing.T) {
 	check("revert deployments web --to 7 -n shop", of(Update, "deployments", "shop", "web"), pod)
 	check("history -n shop --since 7", of(Delete, "persistentvolumeclaims", "shop", "data"))
 	check("history -n kube-system --since 7 --all-changes", lease)
-	check("undelete 'clusterroles/a;b'; history -A --since 7", of(Create, "clusterroles", "", "a;b"),
+	check("undelete 'clusterroles/a;b'; history -A --since 7",
+		of(Create, "clusterroles", "", "a;b"),
 		of(Update, "clusterroles", "", "--all"), of(Create, "clusterroles", "", "\x1b[2J"))
 
 	var many []objectChange

@@ -210,7 +210,7 @@ func (w *writerSearch) scan(ctx context.Context, s Source, prefix string) error 
 
 // classify records a revision, given its first change and the number of its keys.
 func (w *writerSearch) classify(first *keyspb.Change, keys int, hasObject bool) {
-	// The end of a lease deletes any number of keys, whoever wrote them.
+	// An expired or revoked lease deletes many keys at once, which does not show a direct write.
 	if first == nil || first.Attribution.GetCause() != "" {
 		return
 	}

@@ -157,7 +157,7 @@ func (p *Plan) isRebuilt(o *stored.Object) bool {
 	return o.IsRebuilt() || (len(owners) > 0 && !hasLastingOwner)
 }
 
-// keep leaves an object to whoever has created it.
+// keep leaves an existing object unchanged, and reports how it differs from the deleted one.
 func (p *Plan) keep(item *Item) {
 	item.Action = Exists
 	if item.live.GetUID() == item.original.GetUID() {

@@ -64,7 +64,8 @@ func (f SavedFile) Load(cluster types.UID) ([]*Capture, error) {
 		return nil, err
 	}
 	var content savedContent
-	if err := json.Unmarshal(data, &content); err != nil || content.Format != savedFormat {
+	err = json.Unmarshal(data, &content)
+	if err != nil || content.Format != savedFormat || slices.Contains(content.Captures, nil) {
 		return nil, fmt.Errorf("the saved plan %s is corrupt, or from a later release: move it "+
 			"away to start again", f)
 	}
