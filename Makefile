@@ -1,4 +1,4 @@
-# "make" lists the targets, and "make suite" the rows of test/suites.mk. Upper-case words in their
+# "make" lists the targets, and "make suite" the rows of lab/suites.mk. Upper-case words in their
 # descriptions are variables:
 #   make sim SEEDS=100
 
@@ -21,7 +21,7 @@ RACE_PACKAGES = ./replica/... ./client/... ./internal/member/... ./internal/api/
 	./internal/util/tlsconfig ./internal/telemetry/metrics ./internal/cli/leasecmd/elector \
 	./internal/raft/leadertask ./internal/testutil/embedded \
 	$(addprefix ./internal/feature/,autopilot backup migration witness)
-LINT_MODULES = . test bench bench/hashicorp kubernetes kubernetes/chart tools examples/sqlite
+LINT_MODULES = . lab lab/bench/hashicorp kubernetes kubernetes/chart tools examples/sqlite
 PLATFORMS = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
 comma := ,
 PLATFORM_LIST = $(subst $(comma), ,$(PLATFORMS))
@@ -41,12 +41,12 @@ endef
 
 define SHELL_IMAGES
 for p in $(IMAGE_PLATFORMS); do tools/debian-root.sh shell dist/shell-linux-$${p#*/} $${p#*/} && \
-  CGO_ENABLED=0 GOOS=linux GOARCH=$${p#*/} $(GO) build -C test/harness/programs/etcd -trimpath -buildvcs=false \
+  CGO_ENABLED=0 GOOS=linux GOARCH=$${p#*/} $(GO) build -C lab/harness/programs/etcd -trimpath -buildvcs=false \
     -o $(CURDIR)/dist/etcd-linux-$${p#*/} go.etcd.io/etcd/server/v3 || exit 1; done
 cd tools && $(GO) run ./images -platforms "$(IMAGE_PLATFORMS)" -only all
 endef
 
-include test/suites.mk
+include lab/suites.mk
 
 .DEFAULT_GOAL := help
 .PHONY: $(shell awk -F : '/^[a-z-]+:/ { print $$1 }' Makefile)
@@ -102,14 +102,14 @@ race: ## run the concurrent packages under the race detector
 	$(GO) test -race -short -run Concurrent ./internal/kv/mvcc
 
 sim: ## run SEEDS (2000) seeds of the deterministic simulator, starting with SEED (1)
-	$(GO) run ./cmd/kvorum sim --seed $(or $(SEED),1) --count $(or $(SEEDS),2000)
+	$(GO) run -C lab ./cmd/kvorum-lab sim --seed $(or $(SEED),1) --count $(or $(SEEDS),2000)
 
 suite: ## run the suites NAME, separated by commas; without NAME, list all suites
 	$(if $(and $(NAME),$(if $(UNKNOWN_SUITES),,known)),$(RUN_SUITES),@$(LIST_SUITES))
 	$(if $(UNKNOWN_SUITES),@echo 'unknown suite $(UNKNOWN_SUITES): set NAME to one of the above' >&2; exit 2)
 
 bench: ## run a short comparison with etcd
-	cd bench && $(GO) run . production --quick --only puts1,puts1000,ranges1000
+	cd lab/bench && $(GO) run . production --quick --only puts1,puts1000,ranges1000
 
 ci: ## run everything that CI runs
 	.ci/run
@@ -133,7 +133,7 @@ packages: ## build .deb, .rpm and archives for PLATFORMS (all) into dist/package
 images: ## build OCI images for PLATFORMS into dist/images/; ALL=1 adds those with a shell
 	$(call CROSS_COMPILE,$(IMAGE_PLATFORMS),kvorum-elector)
 	for p in $(IMAGE_PLATFORMS); do for tool in etcdctl=./etcdctl etcdutl=go.etcd.io/etcd/etcdutl/v3; do \
-	  CGO_ENABLED=0 GOOS=linux GOARCH=$${p#*/} $(GO) build -C test/harness/programs/etcd -trimpath -buildvcs=false \
+	  CGO_ENABLED=0 GOOS=linux GOARCH=$${p#*/} $(GO) build -C lab/harness/programs/etcd -trimpath -buildvcs=false \
 	    -o $(CURDIR)/dist/$${tool%=*}-linux-$${p#*/} $${tool#*=} || exit 1; done; done
 	rm -rf dist/images
 	cd tools && $(GO) run ./images -platforms "$(IMAGE_PLATFORMS)"
@@ -142,7 +142,7 @@ images: ## build OCI images for PLATFORMS into dist/images/; ALL=1 adds those wi
 release: build ## record the API and data fixtures of release NAME
 	@test -n "$(NAME)" || { echo "usage: make release NAME=v1.2.3"; exit 1; }
 	@bin/kvorum version | grep -qF "kvorum $(NAME:v%=%) " || { echo "$$(bin/kvorum version): change Version in internal/node/config.go first"; exit 1; }
-	$(GO) build -C test/harness/programs/etcd -o $(CURDIR)/bin/etcd-3.7 go.etcd.io/etcd/server/v3
+	$(GO) build -C lab/harness/programs/etcd -o $(CURDIR)/bin/etcd-3.7 go.etcd.io/etcd/server/v3
 	$(GO) test ./cmd/kvorum -run TestWriteRelease -count=1 -args -write-release=$(NAME) -release-binary=$(CURDIR)/bin/kvorum -release-etcd=$(CURDIR)/bin/etcd-3.7
 	$(GO) test ./host -run TestWriteRelease -count=1 -args -write-release=$(NAME)
 	cd tools && $(GO) run ./goapi -write ../testdata/releases/$(NAME)/api.txt

@@ -3,7 +3,7 @@ package hammer
 import (
 	"io"
 
-	"github.com/kvorum/kvorum/internal/verify/hammer/report"
+	"github.com/kvorum/kvorum/internal/hammer/report"
 )
 
 // WriteReport writes a self-contained HTML report with the given title. It shows the results over

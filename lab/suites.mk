@@ -8,7 +8,7 @@ $(foreach name,$(SUITES),$(suite.$(name))
 )
 endef
 LIST_SUITES = awk '/^\#\#@/ { printf "\n%s\n", substr($$0, 5) } /^\#\# / { text = substr($$0, 4) } \
-	sub(/^(define )?suite\./, "") { printf "  %-26s %s\n", $$1, text }' test/suites.mk
+	sub(/^(define )?suite\./, "") { printf "  %-26s %s\n", $$1, text }' lab/suites.mk
 unexport NAME
 
 VULNCHECK ?= $(GO) run golang.org/x/vuln/cmd/govulncheck@v1.11.0
@@ -48,16 +48,16 @@ KUBE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kvorum/kube-$(KUBE_VERSION)
 DEPLOY_PLATFORMS = $(if $(filter file,$(origin PLATFORMS)),linux/amd64,$(PLATFORMS))
 
 # The steps that several rows share.
-SYSTEM_TEST = cd test && $(GO) test -count=1
+SYSTEM_TEST = cd lab/suites && $(GO) test -count=1
 BUILD_HELM = cd kubernetes/chart && CGO_ENABLED=0 $(GO) build -o $(CURDIR)/bin/helm helm.sh/helm/v4/cmd/helm
-BUILD_ETCD = CGO_ENABLED=0 $(GO) build -C test/harness/programs/etcd -o $(CURDIR)/bin/etcd-3.7 go.etcd.io/etcd/server/v3
-BUILD_KUBE = test -e $(KUBE) || GO="$(GO)" test/harness/programs/build-kube.sh $(KUBE_VERSION) $(KUBE)
-BUILD_SIM_MACHINES = cd test && overlay=$$($(GO) run ./harness/simos/overlay .build/overlay) && \
+BUILD_ETCD = CGO_ENABLED=0 $(GO) build -C lab/harness/programs/etcd -o $(CURDIR)/bin/etcd-3.7 go.etcd.io/etcd/server/v3
+BUILD_KUBE = test -e $(KUBE) || GO="$(GO)" lab/harness/programs/build-kube.sh $(KUBE_VERSION) $(KUBE)
+BUILD_SIM_MACHINES = cd lab && overlay=$$($(GO) run ./harness/simos/overlay .build/overlay) && \
 	CGO_ENABLED=0 $(GO) test -c -vet=off -tags simos -overlay "$$overlay" $(BUILD_FLAGS) \
-	-o .build/ ./harness/simos ./procedures/drills ./procedures/operator
+	-o .build/ ./harness/simos ./suites/procedures/drills ./suites/procedures/operator
 define SWEEP
 $(BUILD_SIM_MACHINES)
-@for suite in drills operator; do test/.build/$$suite.test -test.run=TestSimulated \
+@for suite in drills operator; do lab/.build/$$suite.test -test.run=TestSimulated \
   -sim.sweep='$(or $(SITES),.)' -sim.story='$(STORY)' $(1) $(ARGS) || status=1; \
 done; exit $${status:-0}
 endef
@@ -88,16 +88,16 @@ suite.api = cd tools && $(GO) test ./goapi && $(GO) run ./goapi ../testdata/rele
 ## run CI's suites for longer, and add the slowest ones
 suite.ci-full = .ci/run --full
 ## run the simulator's tests with all mutants and SEEDS (2000) seeds
-suite.test-sim = KVORUM_TEST_FULL=1 $(GO) test ./internal/verify/sim -count=1 -timeout 0 $(ARGS) -args -sim.count=$(or $(SEEDS),2000)
+suite.test-sim = KVORUM_TEST_FULL=1 $(GO) test -C lab ./sim -count=1 -timeout 0 $(ARGS) -args -sim.count=$(or $(SEEDS),2000)
 ## plant the bugs of etcd and hashicorp/raft, and time the search for each; BUGS is a regexp
-suite.sim-upstream = $(GO) test -C internal/verify/sim -count=1 -timeout 0 -run 'TestUpstreamBugs$$/($(BUGS))' -sim.upstream=10000
+suite.sim-upstream = $(GO) test -C lab/sim -count=1 -timeout 0 -run 'TestUpstreamBugs$$/($(BUGS))' -sim.upstream=10000
 ## run SEEDS (2000) simulated sequences of operators' mistakes
-suite.sim-mistakes = $(GO) run ./cmd/kvorum sim --mistakes --seed $(or $(SEED),1) --count $(or $(SEEDS),2000)
+suite.sim-mistakes = $(GO) run -C lab ./cmd/kvorum-lab sim --mistakes --seed $(or $(SEED),1) --count $(or $(SEEDS),2000)
 ## run SEEDS (100) drills and mistakes from SEED (1), or a STORY, on simulated machines
 define suite.sim-machines
 $(BUILD_SIM_MACHINES)
-test/.build/simos.test
-@for suite in drills operator; do test/.build/$$suite.test -test.run=TestSimulated \
+lab/.build/simos.test
+@for suite in drills operator; do lab/.build/$$suite.test -test.run=TestSimulated \
   -sim.seed=$(or $(SEED),1) -sim.seeds=$(or $(SEEDS),$(if $(STORY),1,100)) -sim.story='$(STORY)' $(ARGS) || status=1; \
 done; exit $${status:-0}
 endef
@@ -108,15 +108,15 @@ suite.sim-sweep-quick = $(call SWEEP,-sim.sample=8 -sim.match='^(1.0: rolling-re
 ## run SEEDS (2000) seeds of the simulation of a rolling migration from etcd
 suite.sim-migration = $(GO) test ./internal/feature/migration -timeout 0 -v -run '$(CUTOVER_TESTS)' -seeds $(or $(SEEDS),2000)
 ## search all executions of the Raft core, up to STEPS (1500000) steps a search; then mutants
-suite.explore = $(GO) test ./internal/verify/explore -count=1 -timeout 0 -v -args \
+suite.explore = $(GO) test -C lab ./sim/explore -count=1 -timeout 0 -v -args \
 	-explore.steps=$(or $(STEPS),1500000) -explore.mutants
 ## check that the search finds the faults of earlier releases
-suite.explore-quick = $(GO) test ./internal/verify/explore -count=1 -run 'TestMutants/(stored-log|after-repair)' -args \
+suite.explore-quick = $(GO) test -C lab ./sim/explore -count=1 -run 'TestMutants/(stored-log|after-repair)' -args \
 	-explore.mutants
 ## check the witness protocol exhaustively with Spin (100 CPU-seconds)
-suite.model = internal/verify/model/check.sh
+suite.model = lab/sim/model/check.sh
 ## check the smallest model, and that each trap has a counterexample
-suite.model-quick = internal/verify/model/check.sh quick
+suite.model-quick = lab/sim/model/check.sh quick
 ## test the arm64 build under qemu-user; compare ARM64_SEEDS (5) seeds with amd64
 define suite.test-arm64
 $(MAKE) images PLATFORMS="linux/amd64 linux/arm64"
@@ -127,12 +127,12 @@ suite.race-all = KVORUM_TEST_FULL=1 $(GO) test -race -short -timeout 120m ./...
 ## fuzz the targets that match FUZZ for FUZZTIME (20s) each, with WORKERS; SHARD=2/4 is a part
 suite.fuzz = GO="$(GO)" tools/fuzz.sh
 ## inject bugs into the source and check that tests catch them
-suite.mutants = cd tools && $(GO) run ./mutants -C ..
+suite.mutants = cd lab && $(GO) run ./mutants/hand -C ..
 ## test Gremlins' mutants of PACKAGES, also with the tests of WITH, for BUDGET (1s) each
-suite.mutation = cd tools && $(GO) run ./mutation -C .. -budget $(or $(BUDGET),1s) -with "$(WITH)" \
+suite.mutation = cd lab && $(GO) run ./mutants/mutation -C .. -budget $(or $(BUDGET),1s) -with "$(WITH)" \
 	$(MUTATION_FLAGS) $(or $(PACKAGES),$(SAFETY_PACKAGES))
 ## test the mutants of the decisions about data against their tables of cases
-suite.mutation-decisions = cd tools && $(GO) run ./mutation -C .. -conditions -require 90 -run '\.TestDecision' \
+suite.mutation-decisions = cd lab && $(GO) run ./mutants/mutation -C .. -conditions -require 90 -run '\.TestDecision' \
 	$(MUTATION_FLAGS) $(DECISION_FILES)
 ## fill and free the disks of members, with SEEDS (100) seeds from SEED (0)
 suite.test-disks = $(GO) test ./internal/feature/backup -count=1 -timeout 0 -run TestMembersOutliveTheirDisks \
@@ -152,7 +152,7 @@ suite.test-differential = $(SYSTEM_TEST) ./etcd/differential
 suite.test-differential-logical = $(SYSTEM_TEST) -timeout 30m \
 	-skip 'TestMemberChanges|TestEtcdctl/changes|TestEtcdctl/downgrade' ./etcd/differential -args -subject=logical
 ## run etcd's end-to-end tests against Kvorum (up to an hour)
-suite.test-etcd-e2e = cd test && $(GO) run ./etcd/etcdsuite
+suite.test-etcd-e2e = cd lab/suites && $(GO) run ./etcd/etcdsuite
 ## run etcd's robustness tests RUNS times (each scenario once) from SEED
 suite.test-robustness = $(SYSTEM_TEST) -timeout 180m -v ./etcd/robustness -run TestRobustness -args \
 	-runs=$(or $(RUNS),0) -seed=$(or $(SEED),1) -previous=$(PREVIOUS)
@@ -164,7 +164,7 @@ suite.test-migrations = $(SYSTEM_TEST) -timeout 120m -v ./etcd/takeover -run Dif
 suite.test-rolling = $(SYSTEM_TEST) -timeout 120m -parallel $(or $(PARALLEL),3) -v ./etcd/rolling -skip TestMigrations -args -all -bounds
 ## compare with etcd under Go, Python and Node clients and three proxies; STACKS is a regexp
 define suite.test-stacks
-cd test/etcd/stacks/testdata && npm install --no-audit --no-fund --no-package-lock --ignore-scripts
+cd lab/suites/etcd/stacks/testdata && npm install --no-audit --no-fund --no-package-lock --ignore-scripts
 $(SYSTEM_TEST) -timeout 30m -v ./etcd/stacks -args \
   -stacks='$(or $(STACKS),.)' -python=$(or $(PYTHON),python3)
 endef
@@ -194,20 +194,20 @@ endef
 ## install the package, or upgrade OLD_DEB, under systemd-nspawn; needs root
 define suite.test-deploy-systemd
 $(MAKE) packages PLATFORMS="$(DEPLOY_PLATFORMS)"
-test/deployments/hosts/run.sh systemd dist $(OLD_DEB)
-test/deployments/hosts/run.sh init dist
+lab/suites/deployments/hosts/run.sh systemd dist $(OLD_DEB)
+lab/suites/deployments/hosts/run.sh init dist
 endef
 ## run the compose files under Docker in a QEMU guest; needs root
 define suite.test-deploy-compose
 $(MAKE) images ALL=1 PLATFORMS="$(DEPLOY_PLATFORMS)"
 CGO_ENABLED=0 $(GO) build -tags "$(TAGS)" -trimpath -o dist/examples/ ./examples/colour ./examples/raftdemo/kvstore ./examples/raftdemo/client
-test/deployments/hosts/run.sh compose dist
+lab/suites/deployments/hosts/run.sh compose dist
 endef
 ## run kubeadm, a kubelet and the chart in that guest, from KUBEADM=DIR
 define suite.test-deploy-kubeadm
 $(MAKE) images PLATFORMS="$(DEPLOY_PLATFORMS)"
 $(BUILD_HELM)
-PATH="$(CURDIR)/bin:$$PATH" test/deployments/hosts/run.sh kubeadm dist $(KUBEADM)
+PATH="$(CURDIR)/bin:$$PATH" lab/suites/deployments/hosts/run.sh kubeadm dist $(KUBEADM)
 endef
 ## damage a member's files ROUNDS (50) times under load, and overwrite keys for a minute
 suite.test-autopilot = $(SYSTEM_TEST) -timeout 60m -v ./procedures/autopilot -args -rounds=$(or $(ROUNDS),50) -seed=$(or $(SEED),1) -overwrite=$(or $(OVERWRITE),1m)
@@ -217,7 +217,7 @@ $(GO) test ./internal/feature/autopilot -count=1 -timeout 0 -parallel 16 -run Te
 $(GO) test ./internal/kv/store -count=1 -timeout 0 -run TestProductionStorage -storage-seeds 32
 endef
 ## restore a secured root with TENANTS (50) logical clusters from its archive
-suite.test-restore-tenants = cd test/procedures/drills && $(GO) test -v -timeout 30m -run TestRestoreManyTenants -tenants=$(or $(TENANTS),50)
+suite.test-restore-tenants = cd lab/suites/procedures/drills && $(GO) test -v -timeout 30m -run TestRestoreManyTenants -tenants=$(or $(TENANTS),50)
 ## run the h2spec conformance tests against the gRPC server
 define suite.test-http2
 cd tools && $(GO) build -o ../bin/h2spec github.com/summerwind/h2spec/cmd/h2spec
@@ -230,18 +230,18 @@ endef
 ## validate the Helm chart against Kubernetes' types and our flags
 suite.test-chart = cd kubernetes/chart && $(GO) test -count=1 .
 ## run the manifest's pods as processes; scale, upgrade and restore
-suite.test-pods = $(GO) test ./deploy -run TestPods -count=1 -v -args -pods
+suite.test-pods = $(GO) test -C lab/suites ./deployments/pods -run TestPods -count=1 -v -args -pods
 ## run the Kubernetes API server's storage tests against Kvorum
 define suite.test-kube-storage
 CGO_ENABLED=0 $(GO) build -o bin/kvorum ./cmd/kvorum
-cd test/etcd/kube && GOTOOLCHAIN=auto KVORUM_BIN=$(CURDIR)/bin/kvorum $(GO) test -vet=off -count=1 -p 1 \
+cd lab/suites/etcd/kube && GOTOOLCHAIN=auto KVORUM_BIN=$(CURDIR)/bin/kvorum $(GO) test -vet=off -count=1 -p 1 \
   -timeout 40m -v $(addprefix k8s.io/apiserver/pkg/,storage/etcd3 storage/cacher registry/generic/registry) $(ARGS)
 endef
 ## run controller-runtime's own tests on envtest, with Kvorum or with the program ETCD
 define suite.test-envtest
 $(BUILD)
 $(BUILD_KUBE)
-GO="$(GO)" test/etcd/envtest.sh $(KUBE) $(or $(ETCD),bin/kvorum) $(ARGS)
+GO="$(GO)" lab/suites/etcd/envtest.sh $(KUBE) $(or $(ETCD),bin/kvorum) $(ARGS)
 endef
 ## run the manifests and kubectl-kvorum on a real control plane backed by Kvorum
 define suite.test-kube-cluster
@@ -251,22 +251,22 @@ $(BUILD_HELM)
 $(BUILD_KUBE)
 CGO_ENABLED=0 $(GO) build -o bin/leaderpage ./examples/leaderpage
 $(BUILD_ETCD)
-cd kubernetes && CGO_ENABLED=0 $(GO) test ./cluster -run '$(or $(RUN),.)' -count=1 -timeout 120m -v -args \
+cd lab/suites && CGO_ENABLED=0 $(GO) test ./kubernetes -run '$(or $(RUN),.)' -count=1 -timeout 120m -v -args \
   -programs=$(KUBE) -bin=$(CURDIR)/bin -rounds=$(or $(ROUNDS),2) $(ARGS)
 endef
 ## migrate from etcd under a real API server
 define suite.test-kube-migration
 $(BUILD)
 $(BUILD_KUBE)
-cd test/harness/programs/etcd36 && CGO_ENABLED=0 $(GO) build -o $(CURDIR)/bin/etcd-3.6 go.etcd.io/etcd/server/v3
-cd kubernetes && $(GO) test ./cluster -run TestRollingMigration -count=1 -v -args \
+cd lab/harness/programs/etcd36 && CGO_ENABLED=0 $(GO) build -o $(CURDIR)/bin/etcd-3.6 go.etcd.io/etcd/server/v3
+cd lab/suites && $(GO) test ./kubernetes -run TestRollingMigration -count=1 -v -args \
   -programs=$(KUBE) -bin=$(CURDIR)/bin -etcd=$(CURDIR)/bin/etcd-3.6
 endef
 ## fill the quota of a custom resource, and delete with kubectl
 define suite.test-kube-quota
 $(BUILD)
 $(BUILD_KUBE)
-cd kubernetes && $(GO) test ./cluster -run TestFullQuota -count=1 -v -args \
+cd lab/suites && $(GO) test ./kubernetes -run TestFullQuota -count=1 -v -args \
   -programs=$(KUBE) -bin=$(CURDIR)/bin
 endef
 ## check the Kubernetes shares under 1,000 generated floods
@@ -283,21 +283,21 @@ endef
 ## take TENANTS (100) logical clusters through an upgrade, new disks and a lost machine
 define suite.test-tenants
 $(BUILD_KUBE)
-cd test && $(GO) test ./procedures/tenants -run TestFleet -count=1 -timeout 60m -v -args \
+cd lab/suites && $(GO) test ./procedures/tenants -run TestFleet -count=1 -timeout 60m -v -args \
   -tenants=$(or $(TENANTS),100) -kube-apiserver=$(KUBE)/kube-apiserver
 endef
 ## run two API servers on logical clusters, and move one under load
 define suite.test-kube-logical
 $(BUILD)
 $(BUILD_KUBE)
-cd kubernetes && $(GO) test ./cluster -run TestLogicalClusters -count=1 -v -args \
+cd lab/suites && $(GO) test ./kubernetes -run TestLogicalClusters -count=1 -v -args \
   -programs=$(KUBE) -bin=$(CURDIR)/bin
 endef
 ## run API servers and hammer with a fault every minute for DURATION (2h)
 define suite.soak
 $(BUILD)
 $(BUILD_KUBE)
-cd kubernetes && $(GO) test ./cluster -run 'TestSoak$$' -count=1 -timeout 0 -v -args \
+cd lab/suites && $(GO) test ./kubernetes -run 'TestSoak$$' -count=1 -timeout 0 -v -args \
   -programs=$(KUBE) -bin=$(CURDIR)/bin -soak=$(or $(DURATION),2h)
 endef
 
@@ -308,34 +308,34 @@ define suite.test-console
 { command -v firefox-esr || command -v firefox; } >/dev/null && command -v pk12util >/dev/null || \
   $$([ $$(id -u) = 0 ] || echo sudo) apt-get install -y firefox-esr libnss3-tools openssl
 $(BUILD)
-cd test/console && npm ci --no-audit --no-fund && npm run lint && KVORUM_BIN=$(CURDIR)/bin/kvorum npm test
+cd lab/suites/console && npm ci --no-audit --no-fund && npm run lint && KVORUM_BIN=$(CURDIR)/bin/kvorum npm test
 endef
 ## run the linters and all but the slowest browser tests (after npm ci)
 define suite.test-console-quick
 $(GO) build -o bin/kvorum ./cmd/kvorum
-cd test/console && npm run lint && KVORUM_BIN=$(CURDIR)/bin/kvorum npm run quick
+cd lab/suites/console && npm run lint && KVORUM_BIN=$(CURDIR)/bin/kvorum npm run quick
 endef
 ## test with KEYS (1000000) keys and 5,000 changes a second
 define suite.test-console-large
 $(BUILD)
-cd test/console && npm ci --no-audit --no-fund && KVORUM_BIN=$(CURDIR)/bin/kvorum npm run large
+cd lab/suites/console && npm ci --no-audit --no-fund && KVORUM_BIN=$(CURDIR)/bin/kvorum npm run large
 endef
 ## measure the memory use of a page left open for MINUTES (60)
 define suite.test-console-soak
 $(BUILD)
-cd test/console && npm ci --no-audit --no-fund && KVORUM_BIN=$(CURDIR)/bin/kvorum MINUTES=$(or $(MINUTES),60) node hour.js
+cd lab/suites/console && npm ci --no-audit --no-fund && KVORUM_BIN=$(CURDIR)/bin/kvorum MINUTES=$(or $(MINUTES),60) node hour.js
 endef
 
 ##@ Fault injection
 
 ## run the manual's procedures on every kind of installation; CELLS is a regexp
-suite.drills = cd test/procedures/drills && $(GO) test -timeout 120m $(ARGS) -cells='$(value CELLS)' -workers=$(or $(PARALLEL),8)
+suite.drills = cd lab/suites/procedures/drills && $(GO) test -timeout 120m $(ARGS) -cells='$(value CELLS)' -workers=$(or $(PARALLEL),8)
 ## kill members during writes, CYCLES (200) times
 suite.fault-kill = $(SYSTEM_TEST) -timeout 120m -run TestKillCycles -v ./faults/fault -args -cycles=$(CYCLES)
 ## kill the leader KILLS (100) times and compare failover with etcd
 define suite.fault-leader
 $(SYSTEM_TEST) -timeout 60m -run 'TestLeaderKills|TestFailover' -v ./faults/fault -args -kills=$(KILLS) -bounds
-cd bench && $(GO) run . production --only failover
+cd lab/bench && $(GO) run . production --only failover
 endef
 ## partition members for CUTS (0s,3s,4s,12s); needs root
 suite.fault-network = $(SYSTEM_TEST) -timeout 60m -run 'TestPartition|TestBadNetwork' -v ./faults/fault -args -cuts=$(CUTS) -bounds
@@ -374,34 +374,34 @@ suite.faultlab = $(SYSTEM_TEST) -timeout 60m -run TestFaultLab -v ./faults/fault
 ## measure and publish the README's figures; ARGS=--only=put runs a part
 define suite.bench-headline
 $(BUILD_KUBE)
-cd bench && KUBE_APISERVER_BIN=$(KUBE)/kube-apiserver $(GO) run . headline $(ARGS)
+cd lab/bench && KUBE_APISERVER_BIN=$(KUBE)/kube-apiserver $(GO) run . headline $(ARGS)
 endef
 ## compare with etcd under production conditions
 define suite.bench-production
 $(BUILD_KUBE)
-cd bench && KUBE_APISERVER_BIN=$(KUBE)/kube-apiserver $(GO) run . production $(ARGS)
+cd lab/bench && KUBE_APISERVER_BIN=$(KUBE)/kube-apiserver $(GO) run . production $(ARGS)
 endef
 ## compare with etcd through a real API server
 define suite.bench-kube
 $(BUILD_KUBE)
-cd bench && KUBE_APISERVER_BIN=$(KUBE)/kube-apiserver $(GO) run . --only apiserver,verbs,controllers $(ARGS)
+cd lab/bench && KUBE_APISERVER_BIN=$(KUBE)/kube-apiserver $(GO) run . --only apiserver,verbs,controllers $(ARGS)
 endef
 ## fail if a claim of the README does not hold; KUBE_VERSION=latest builds the newest Kubernetes
 define suite.bench-claims
 $(BUILD_KUBE)
-cd bench && KUBE_APISERVER_BIN=$(KUBE)/kube-apiserver $(GO) run . headline --check $(ARGS)
+cd lab/bench && KUBE_APISERVER_BIN=$(KUBE)/kube-apiserver $(GO) run . headline --check $(ARGS)
 endef
 ## search all RPCs and options for the worst ratios to etcd
-suite.bench-search = cd bench && $(GO) run . --only search,reconnect $(ARGS)
+suite.bench-search = cd lab/bench && $(GO) run . --only search,reconnect $(ARGS)
 ## time the commands, HTTP APIs and Go client against etcd's; ARGS=--write publishes
-suite.bench-interfaces = cd bench && $(GO) run . --only interfaces $(ARGS)
+suite.bench-interfaces = cd lab/bench && $(GO) run . --only interfaces $(ARGS)
 ## measure put latency during a 2 GB snapshot transfer
 suite.bench-snapshot = $(SYSTEM_TEST) -timeout 60m -v ./faults/lagging -args -data=2048 -phase=10s -bounds
 ## time "kvorum du" among a million keys, and the puts during it
 suite.bench-sizes = $(SYSTEM_TEST) -timeout 30m -v ./faults/sizes -args -keys=$(or $(KEYS),1000000) -samples=7 -rounds=5 -bounds
 ## check that members stay within a memory budget of 128 MiB
-suite.bench-memory = cd bench && $(GO) run . production --only budget
+suite.bench-memory = cd lab/bench && $(GO) run . production --only budget
 ## measure a restore of MIB (1024) MiB from a backup
 suite.bench-restore = $(SYSTEM_TEST) -timeout 30m -run TestRestoreSpeed -v ./faults/archive -args -restore-mib=$(or $(MIB),1024) -restore-log-mib=$(or $(LOG_MIB),8) -bounds
 ## repeat the measurements of raft-demo's thesis
-suite.bench-raftdemo = cd bench && $(GO) run . raftdemo --write
+suite.bench-raftdemo = cd lab/bench && $(GO) run . raftdemo --write

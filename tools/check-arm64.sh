@@ -57,7 +57,7 @@ for mode in --store=memory --store=real --witness --mistakes; do
 done
 
 echo "== A cluster and snapshots of both architectures"
-KVORUM_BIN=$native $go test -C test -count=1 -timeout 30m -v ./etcd/robustness \
+KVORUM_BIN=$native $go test -C lab/suites -count=1 -timeout 30m -v ./etcd/robustness \
   -run 'TestMixedArchitectures|TestSnapshotsAcrossArchitectures' -args -arm64="$emulated"
 
 echo "== Unit tests"

@@ -29,6 +29,6 @@ jobs:
       - run: .ci/run
       - name: Cut the power and partition the network, which .ci/run skips unless it runs as root
         run: |
-          sudo env "PATH=$PATH" "KVORUM_BIN=$PWD/test/.build/kvorum" GOFLAGS=-buildvcs=false \
-            go test -C test -count=1 -short -timeout 30m -v ./faults/fault \
+          sudo env "PATH=$PATH" "KVORUM_BIN=$PWD/lab/.build/kvorum" GOFLAGS=-buildvcs=false \
+            go test -C lab/suites -count=1 -short -timeout 30m -v ./faults/fault \
             -run 'TestPowerCuts|TestPartition|TestWitness$' -args -cycles=6

@@ -29,7 +29,7 @@ func TestCommandsAreDocumented(t *testing.T) {
 	root := cli.NewRootCommand()
 	// These defaults depend on the machine.
 	for _, d := range []struct{ command, flag, text string }{
-		{"elector", "id", "HOSTNAME"}, {"sim", "workers", "CPUS"},
+		{"elector", "id", "HOSTNAME"},
 	} {
 		cmd, _, err := root.Find([]string{d.command})
 		if err != nil {

@@ -97,7 +97,7 @@ func TestMessagesNameExistingCommandsAndFlags(t *testing.T) {
 
 // skippedDirs are directories that hold separate programs or no user-facing text.
 var skippedDirs = []string{
-	"test", "bench", "kubernetes", "testdata", "sim", "tools", "examples", "host",
+	"lab", "kubernetes", "testdata", "tools", "examples", "host",
 }
 
 // eachText calls f for each string constant in the product's source. It skips examples and package

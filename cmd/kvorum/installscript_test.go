@@ -15,7 +15,7 @@ import (
 
 // fakeRoot replaces what install.sh needs from root and from systemd. Every start runs the file
 // "on-start". The member counts as running if the file "running" exists, and otherwise as failed.
-// test/deployments/hosts runs the script on real machines.
+// lab/suites/deployments/hosts runs the script on real machines.
 const fakeRoot = `
 id() { echo 0; }
 install() { shift 4; cp "$@"; }

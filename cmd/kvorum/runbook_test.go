@@ -164,7 +164,7 @@ func startExampleCluster(t *testing.T, autopilot bool) *exampleCluster {
 		command += " --archive /mnt/backup/kvorum"
 	}
 	c.mustRun("a", "mkdir -p /mnt/backup/kvorum && echo secret >password.txt && "+command)
-	for _, host := range exampleHosts { // test/deployments/hosts runs the real install.sh
+	for _, host := range exampleHosts { // lab/suites/deployments/hosts runs the real install.sh
 		c.mustRun(host, fmt.Sprintf(`mkdir -p /etc/kvorum /var/lib/kvorum
 			cd prod/%s
 			cp ./* /etc/kvorum

@@ -25,7 +25,7 @@ Other Commands:
   Maintenance: alarm, compact, defrag, hashkv, top, witness
   Recovery:    conflict, set-aside, inspect
   Migration:   forget-etcd, rollback-to-etcd
-  Tools:       elector, hammer, raftadmin, raftexample, sim, completion, version
+  Tools:       elector, hammer, raftadmin, raftexample, completion, version
 `
 
 // usageOfRoot is the usage function of the root command, whose help must fit on a screen.

@@ -65,7 +65,6 @@ var commands = map[string]func() *cobra.Command{
 	"rollback-to-etcd": migratecmd.NewRollbackToEtcdCommand,
 	"inspect":          toolcmd.NewInspectCommand,
 	"hammer":           toolcmd.NewHammerCommand,
-	"sim":              toolcmd.NewSimCommand,
 	"elector":          leasecmd.NewElectorCommand,
 	"raftadmin":        toolcmd.NewRaftadminCommand,
 	"raftexample":      servecmd.NewRaftexampleCommand,

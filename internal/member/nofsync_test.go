@@ -14,7 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 )
 
 // unsynced is the only member of a cluster, with UnsafeNoSync. Its key k counts the puts.

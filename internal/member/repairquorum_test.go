@@ -12,7 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 )
 
 // suspend restarts members without the file that names their databases.

@@ -21,8 +21,8 @@ import (
 	"github.com/kvorum/kvorum/internal/member/maintenance"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 	"github.com/kvorum/kvorum/internal/util/level"
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
 

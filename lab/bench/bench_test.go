@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvorum/kvorum/test/harness/programs"
+	"github.com/kvorum/kvorum/lab/harness/programs"
 )
 
 func TestSpread(t *testing.T) {
@@ -53,7 +53,7 @@ func TestReplaceSection(t *testing.T) {
 
 func TestCommitOfAGivenExecutable(t *testing.T) {
 	t.Setenv(programs.KvorumVariable, "some/kvorum")
-	if got := commit(t.Context(), ".."); !strings.HasPrefix(got, "unknown") {
+	if got := commit(t.Context(), "../.."); !strings.HasPrefix(got, "unknown") {
 		t.Errorf("got %q", got)
 	}
 }

@@ -14,8 +14,8 @@
 // The part "search" looks for the requests at which Kvorum compares worst (package search). The
 // part "interfaces" times the commands, the HTTP APIs and the Go client (interfaces.txt).
 //
-// It stops every process that it starts. Apart from its results, it writes only to bench/.build and
-// to a temporary directory that it removes on exit.
+// It stops every process that it starts. Apart from its results, it writes only to lab/bench/.build
+// and to a temporary directory that it removes on exit.
 //
 // The servers run with default settings, so every write is synced to disk before it is
 // acknowledged. The command reads /proc and runs only on Linux.

@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/internal/hammer/kubeload"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/internal/verify/hammer/kubeload"
 )
 
 // podBytes is the size of a pod in the parts that use etcd's Go client.

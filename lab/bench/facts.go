@@ -15,8 +15,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/verify/hammer/runner"
-	"github.com/kvorum/kvorum/test/harness/programs"
+	"github.com/kvorum/kvorum/internal/hammer/runner"
+	"github.com/kvorum/kvorum/lab/harness/programs"
 )
 
 // facts describes the environment of a benchmark run.
@@ -126,7 +126,7 @@ func commit(ctx context.Context, repo string) string {
 		return "unknown"
 	}
 	if output(ctx, repo, "git", "status", "--porcelain", "--untracked-files=no", "--", ".",
-		":!docs", ":!*.md", ":!bench/results", ":!testdata/qualification.json") != "" {
+		":!docs", ":!*.md", ":!lab/bench/results", ":!testdata/qualification.json") != "" {
 		return hash + " with changes"
 	}
 	return hash

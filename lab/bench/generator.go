@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/kvorum/kvorum/bench/rpc"
+	"github.com/kvorum/kvorum/lab/bench/rpc"
 )
 
 // generator sends requests over connections that are assigned round-robin to its endpoints.

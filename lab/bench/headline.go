@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvorum/kvorum/bench/search"
+	"github.com/kvorum/kvorum/lab/bench/search"
 )
 
 // headlineCommand is the first argument that measures the figures of the README and the
@@ -67,7 +67,7 @@ func headlineParts() (all []part) {
 
 const headlineUsage = `Measure the figures of the README and the performance page.
 
-Each part is merged into bench/results/headline.json, and the pages are regenerated.
+Each part is merged into lab/bench/results/headline.json, and the pages are regenerated.
 
 Usage:
   go run . headline [flags]

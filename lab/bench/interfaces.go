@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvorum/kvorum/bench/search"
+	"github.com/kvorum/kvorum/lab/bench/search"
 )
 
 const interfacesName = "interfaces"
@@ -53,7 +53,7 @@ func parseRow(name string) (string, error) {
 		return name, nil
 	}
 	if _, err := search.ParseRow(name); err != nil {
-		return "", fmt.Errorf("%w and bench/interfaces.txt", err)
+		return "", fmt.Errorf("%w and lab/bench/interfaces.txt", err)
 	}
 	return name, nil
 }
@@ -75,7 +75,7 @@ func measureInterfaces(ctx context.Context, s *session) (err error) {
 		session: s, table: mustParseInterfaces(interfacesText), smallTimes: map[string]float64{},
 	}
 	if !b.table.selects(s.rows, timedSections...) {
-		return errors.New("--rows selects no row of bench/interfaces.txt")
+		return errors.New("--rows selects no row of lab/bench/interfaces.txt")
 	}
 	if err := b.findPrograms(ctx); err != nil {
 		return err
@@ -119,7 +119,7 @@ func (b *interfaceBench) findPrograms(ctx context.Context) error {
 			return err
 		}
 		if len(missing) > 0 {
-			return fmt.Errorf("add a row or a reason to bench/interfaces.txt for: %s",
+			return fmt.Errorf("add a row or a reason to lab/bench/interfaces.txt for: %s",
 				strings.Join(missing, ", "))
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kvorum/kvorum/bench/delay"
+	"github.com/kvorum/kvorum/lab/bench/delay"
 )
 
 // Parameters of the latency matrix.

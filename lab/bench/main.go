@@ -9,7 +9,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/kvorum/kvorum/bench/delay"
+	"github.com/kvorum/kvorum/lab/bench/delay"
 )
 
 // errUsage is returned for an invalid command line, after the problem has been printed.

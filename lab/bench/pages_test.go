@@ -17,7 +17,7 @@ type pagesRepo struct {
 
 func newPagesRepo(t *testing.T, file string) pagesRepo {
 	repo := pagesRepo{t, t.TempDir()}
-	pages := map[string]string{"bench/results/.keep": ""}
+	pages := map[string]string{"lab/bench/results/.keep": ""}
 	for _, s := range (results{file: file}).sections() {
 		pages[s.path] += s.marks.begin + s.marks.end + "\n"
 	}

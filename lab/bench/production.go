@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvorum/kvorum/bench/search"
-	"github.com/kvorum/kvorum/test/harness/programs"
+	"github.com/kvorum/kvorum/lab/bench/search"
+	"github.com/kvorum/kvorum/lab/harness/programs"
 )
 
 // productionCommand is the first argument that selects the benchmark under production conditions.

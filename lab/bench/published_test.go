@@ -14,9 +14,9 @@ var update = flag.Bool("update", false, "regenerate the published tables from th
 // results.
 func TestPublishedResults(t *testing.T) {
 	for _, file := range []string{headlineFile, interfacesFile} {
-		r, err := readResults("..", file)
+		r, err := readResults("../..", file)
 		if err == nil && *update {
-			err = r.publish("..")
+			err = r.publish("../..")
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -30,7 +30,7 @@ func TestPublishedResults(t *testing.T) {
 			t.Errorf("the results lack a claim of the README:\n%s", r.claims())
 		}
 		for _, s := range r.sections() {
-			checkSection(t, filepath.Join("..", s.path), s.marks, s.text)
+			checkSection(t, filepath.Join("../..", s.path), s.marks, s.text)
 		}
 	}
 }

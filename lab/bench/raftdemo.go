@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvorum/kvorum/bench/raftdemo"
-	"github.com/kvorum/kvorum/test/harness/programs"
+	"github.com/kvorum/kvorum/lab/bench/raftdemo"
+	"github.com/kvorum/kvorum/lab/harness/programs"
 )
 
 const (

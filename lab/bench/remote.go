@@ -11,8 +11,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/kvorum/kvorum/internal/hammer/runner"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
-	"github.com/kvorum/kvorum/internal/verify/hammer/runner"
 )
 
 const remoteCommand = "remote"

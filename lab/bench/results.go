@@ -13,8 +13,8 @@ import (
 // Files that hold the published results, relative to the repository. Each release measures both
 // again. The results of the other parts are only printed, so that they cannot become outdated.
 const (
-	headlineFile   = "bench/results/headline.json"
-	interfacesFile = "bench/results/interfaces.json"
+	headlineFile   = "lab/bench/results/headline.json"
+	interfacesFile = "lab/bench/results/interfaces.json"
 )
 
 // results holds the results of the production benchmark.
@@ -154,7 +154,7 @@ func (r results) sections() []section {
 	if r.file == headlineFile {
 		return r.headlineSections()
 	}
-	return []section{{"bench/RESULTS.md", marksNamed(interfacesName), r.full()}}
+	return []section{{"lab/bench/RESULTS.md", marksNamed(interfacesName), r.full()}}
 }
 
 // publish stores the results and updates the documents.

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/bench/rpc"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/lab/bench/rpc"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/kvorum/kvorum/bench/search"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/lab/bench/search"
 )
 
 // Metrics of the search.

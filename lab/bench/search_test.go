@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/kvorum/kvorum/bench/search"
+	"github.com/kvorum/kvorum/lab/bench/search"
 )
 
 func TestWorstFindings(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/test/harness/programs"
+	"github.com/kvorum/kvorum/lab/harness/programs"
 )
 
 // members is the size of each measured cluster.
@@ -41,7 +41,7 @@ func prepare(ctx context.Context, self bool, progress *progress) (*tools, error)
 	if err != nil {
 		return nil, err
 	}
-	b := programs.Builder{Repo: repo, Out: filepath.Join(repo, "bench", ".build")}
+	b := programs.Builder{Repo: repo, Out: filepath.Join(repo, "lab", "bench", ".build")}
 	t := &tools{builder: b}
 	progress.step("building etcd")
 	etcd, err := b.Etcd(ctx)

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvorum/kvorum/bench/delay"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/lab/bench/delay"
 )
 
 // conditions describes the environment of a cluster.

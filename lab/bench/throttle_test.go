@@ -14,7 +14,7 @@ func TestThrottledRunsAreRepeated(t *testing.T) {
 		patience   time.Duration
 		runs, kept int
 	}{
-		{"..", time.Minute, 1, 0},
+		{"../..", time.Minute, 1, 0},
 		{".s.", time.Minute, 1, 0},
 		{".ss..", time.Minute, 2, 0},
 		{".bbbb..", time.Minute, 2, 0},

@@ -24,7 +24,7 @@ var (
 // measureToolPut runs etcd's own benchmark tool, so that a user can repeat the result.
 func measureToolPut(ctx context.Context, s *session) error {
 	s.progress.step("building etcd's benchmark tool")
-	tool, err := s.tools.builder.Build(ctx, "test/harness/programs/etcd", "etcd-benchmark",
+	tool, err := s.tools.builder.Build(ctx, "lab/harness/programs/etcd", "etcd-benchmark",
 		"go.etcd.io/etcd/v3/tools/benchmark")
 	if err != nil {
 		return err

@@ -3,7 +3,7 @@ package harness
 import (
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/verify/faultlab"
+	"github.com/kvorum/kvorum/internal/hammer/faultlab"
 )
 
 // NewSwitch returns a Network that can delay, drop and duplicate packets. It skips the test if the

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/test/harness/simos"
+	"github.com/kvorum/kvorum/lab/harness/simos"
 )
 
 // mountsVariable identifies the mount namespace that MainWithMounts has left.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/test/harness/programs"
+	"github.com/kvorum/kvorum/lab/harness/programs"
 )
 
 // Must ends the test if err is not nil.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvorum/kvorum/test/harness/programs"
+	"github.com/kvorum/kvorum/lab/harness/programs"
 )
 
 // ReleasesVariable names the directory of the executables kvorum-NAME of released versions. The

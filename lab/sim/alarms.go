@@ -7,7 +7,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kvorum/kvorum/internal/verify/history"
+	"github.com/kvorum/kvorum/internal/hammer/history"
 )
 
 // alarmModel is a reference model of the NOSPACE alarm. While the alarm is active for any member,

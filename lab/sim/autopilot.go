@@ -9,11 +9,11 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/cluster/membership"
 	"github.com/kvorum/kvorum/internal/feature/autopilot"
+	"github.com/kvorum/kvorum/internal/hammer/history"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/util/level"
-	"github.com/kvorum/kvorum/internal/verify/history"
-	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
+	"github.com/kvorum/kvorum/lab/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )

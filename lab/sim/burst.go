@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/verify/history"
-	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
+	"github.com/kvorum/kvorum/internal/hammer/history"
+	"github.com/kvorum/kvorum/lab/sim/statemachine"
 )
 
 const (

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/hammer/history"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/driver"
 	"github.com/kvorum/kvorum/internal/util/wait"
-	"github.com/kvorum/kvorum/internal/verify/history"
 	"github.com/kvorum/kvorum/replica/group"
 )
 

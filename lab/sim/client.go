@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/verify/history"
-	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
+	"github.com/kvorum/kvorum/internal/hammer/history"
+	"github.com/kvorum/kvorum/lab/sim/statemachine"
 )
 
 // Bounds of all keys that clients use.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/verify/history"
+	"github.com/kvorum/kvorum/internal/hammer/history"
 	"github.com/kvorum/kvorum/replica/core"
 )
 

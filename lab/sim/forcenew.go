@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/kvorum/kvorum/internal/raft/driver"
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )

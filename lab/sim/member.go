@@ -6,8 +6,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/raft/driver"
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
-	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
+	"github.com/kvorum/kvorum/lab/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
-	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
+	"github.com/kvorum/kvorum/lab/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/core"
 )
 

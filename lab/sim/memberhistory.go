@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/raft/history"
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 	"github.com/kvorum/kvorum/internal/util/disk"
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 )
 
 // historySaveDelay is how long a history waits to be saved. A crash in that time loses it.

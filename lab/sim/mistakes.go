@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 	"github.com/kvorum/kvorum/internal/util/assert"
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
-	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
+	"github.com/kvorum/kvorum/lab/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/group"
 )
 

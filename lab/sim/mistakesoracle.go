@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
-	"github.com/kvorum/kvorum/internal/verify/history"
+	"github.com/kvorum/kvorum/internal/hammer/history"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )

@@ -5,14 +5,14 @@ import (
 	"path"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/testutil/sourcepatch"
+	"github.com/kvorum/kvorum/lab/mutants/sourcepatch"
 )
 
 // patch is a sourcepatch.Patch without the name of its mutant.
 type patch struct{ file, old, new string }
 
 // moduleRoot is the module's root, relative to this package.
-const moduleRoot = "../../.."
+const moduleRoot = "../.."
 
 // TestPatchesApply catches an edit of the product that would otherwise break only the long runs.
 func TestPatchesApply(t *testing.T) { sourcepatch.Apply(t, moduleRoot, allPatches()) }

@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/verify/history"
+	"github.com/kvorum/kvorum/internal/hammer/history"
 	"github.com/kvorum/kvorum/replica/group"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/statedir"
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
-	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
+	"github.com/kvorum/kvorum/lab/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )

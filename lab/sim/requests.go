@@ -4,11 +4,11 @@ import (
 	"errors"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/hammer/history"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/raft/driver"
 	"github.com/kvorum/kvorum/internal/util/wait"
-	"github.com/kvorum/kvorum/internal/verify/history"
-	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
+	"github.com/kvorum/kvorum/lab/sim/statemachine"
 )
 
 // request is an operation in flight at a member.

@@ -164,7 +164,7 @@ func (o Options) runHere(stride int, emit func(seedRun) bool) {
 
 // ReplayCommand returns the command line that replays one seed with the options o.
 func (o Options) ReplayCommand(seed uint64) string {
-	s := fmt.Sprintf("go run ./cmd/kvorum sim --seed %d --count 1", seed)
+	s := fmt.Sprintf("go run -C lab ./cmd/kvorum-lab sim --seed %d --count 1", seed)
 	if o.Members != 0 {
 		s += fmt.Sprintf(" --members %d", o.Members)
 	}

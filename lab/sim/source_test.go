@@ -3,8 +3,8 @@ package sim
 import (
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/testutil/sourcepatch"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
+	"github.com/kvorum/kvorum/lab/mutants/sourcepatch"
 )
 
 // sourceMutant is a deliberate bug that is patched into the source of a production package, where

@@ -10,13 +10,13 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/hammer/history"
 	"github.com/kvorum/kvorum/internal/kv/attribution"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/util/level"
-	"github.com/kvorum/kvorum/internal/verify/history"
-	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
+	"github.com/kvorum/kvorum/lab/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/group"
 )
 

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/testutil/sourcepatch"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
+	"github.com/kvorum/kvorum/lab/mutants/sourcepatch"
 )
 
 var upstreamSeeds = flag.Int("sim.upstream", 0,
@@ -78,7 +78,7 @@ func search(t *testing.T, binary, mutant string) (last RunResult, seeds int, cpu
 
 // TestUpstreamBugsAreDocumented checks that the manual has a row for each bug.
 func TestUpstreamBugsAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/internals/upstream-bugs.md")
+	page, err := os.ReadFile("../../docs/internals/upstream-bugs.md")
 	if err != nil {
 		t.Fatal(err)
 	}

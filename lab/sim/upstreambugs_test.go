@@ -2,7 +2,7 @@ package sim
 
 // upstreamBug is the analogue of a bug that etcd or hashicorp/raft has had. None was chosen
 // to suit the simulator, so they measure what it would miss. A bug has no profile and no options:
-// the seeds of a plain "kvorum sim" must find it.
+// the seeds of a plain "kvorum-lab sim" must find it.
 type upstreamBug struct {
 	// name has the project and the number of its issue. docs/internals/upstream-bugs.md describes
 	// the original.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/watch"
-	"github.com/kvorum/kvorum/internal/verify/sim/statemachine"
+	"github.com/kvorum/kvorum/lab/sim/statemachine"
 )
 
 // openHub creates m's watch hub, if its state machine supports watches.

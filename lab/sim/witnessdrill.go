@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/verify/history"
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
+	"github.com/kvorum/kvorum/internal/hammer/history"
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )

@@ -55,7 +55,7 @@
 //
 // Writes are asynchronous, so the stored log can differ from Raft's. Every question of the Core
 // about the log goes to logView (R38). docs/internals/raft-extensions.md lists everything that this
-// package adds to Raft, and package internal/verify/explore checks it.
+// package adds to Raft, and package lab/sim/explore checks it.
 //
 // # Assertions
 //

@@ -29,7 +29,7 @@ func must(t *testing.T, err error) {
 }
 
 // newDist returns an input directory in which a build of this command stands in for the elector.
-// The tests in test/deployments/installers run the images with the real binaries.
+// The tests in lab/suites/deployments/installers run the images with the real binaries.
 func newDist(t *testing.T) string {
 	dist := t.TempDir()
 	build := exec.Command("go", "build", "-ldflags=-s -w", "-o",

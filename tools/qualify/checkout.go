@@ -18,7 +18,7 @@ func (c checkout) path(name string) string { return filepath.Join(string(c), nam
 // code is a Git pathspec for the files that can change a result. It leaves out what a qualification
 // writes, and this program, which records each step's command.
 var code = []string{
-	"--", ".", ":!*.md", ":!" + recordFile, ":!" + tempFile, ":!tools/qualify", ":!bench/results",
+	"--", ".", ":!*.md", ":!" + recordFile, ":!" + tempFile, ":!tools/qualify", ":!lab/bench/results",
 }
 
 // failingInput matches the Git status of a file that the fuzzer has written. The file belongs to

@@ -99,7 +99,7 @@ func (s step) await(cmd *exec.Cmd, log string, out io.Writer) error {
 }
 
 var (
-	// failedTest has the formats of "go test", of tools/fuzz.sh and of test/etcd/etcdsuite.
+	// failedTest has the formats of "go test", of tools/fuzz.sh and of lab/suites/etcd/etcdsuite.
 	failedTest  = regexp.MustCompile(`(?m)^(?: *--- FAIL: |FAIL  | *\d+/\d+  FAILED +\S+ )(\S+)`)
 	skippedTest = regexp.MustCompile(`(?m)^ *--- SKIP: (\S+)`)
 )

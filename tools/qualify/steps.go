@@ -24,7 +24,7 @@ type measure struct{ unit, pattern string }
 
 func (s step) command() string { return "make " + strings.Join(s.args, " ") }
 
-// row returns the arguments of make that run a row of test/suites.mk.
+// row returns the arguments of make that run a row of lab/suites.mk.
 func row(name string, variables ...string) []string {
 	return append([]string{"suite", "NAME=" + name}, variables...)
 }
@@ -44,7 +44,7 @@ var steps = slices.Concat(suites, fuzzing(), []step{{
 	measures: []measure{{"faults", `: round \d+: `}},
 }}, benchmarks(), []step{{
 	name:  "bench-interfaces",
-	suite: "[Benchmark of all interfaces](../../bench/RESULTS.md#interfaces)",
+	suite: "[Benchmark of all interfaces](../../lab/bench/RESULTS.md#interfaces)",
 	args:  row("bench-interfaces", "ARGS=--write"),
 	measures: []measure{
 		{"targets", `^- \d+ of (\d+) targets are met`},
@@ -64,7 +64,7 @@ var suites = []step{{
 	name: "etcd-e2e", suite: "etcd's end-to-end tests", args: row("test-etcd-e2e"),
 	measures: []measure{
 		{"tests", `^ +all +(\d+) `},
-		{"[listed exceptions](../../test/etcd/etcdsuite/README.md)", `^ +all +\d+ +(\d+) `},
+		{"[listed exceptions](../../lab/suites/etcd/etcdsuite/README.md)", `^ +all +\d+ +(\d+) `},
 	},
 }, {
 	name: "kube-storage", suite: "The Kubernetes API server's storage tests",

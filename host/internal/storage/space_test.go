@@ -8,8 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 	"github.com/kvorum/kvorum/internal/util/disk"
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 

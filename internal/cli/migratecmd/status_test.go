@@ -23,7 +23,7 @@ import (
 	"github.com/kvorum/kvorum/internal/ops/errhint"
 )
 
-// fake is a member with fixed data. The real ones are tested in test/etcd/rolling.
+// fake is a member with fixed data. The real ones are tested in lab/suites/etcd/rolling.
 type fake struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedLeaseServer

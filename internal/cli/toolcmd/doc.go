@@ -1,4 +1,4 @@
-// Package toolcmd has the commands for development and testing: up, inspect, hammer, sim and
+// Package toolcmd has the commands for development and testing: up, inspect, hammer and
 // raftadmin.
 //
 // The files raftadmin*.go are a client for the RaftAdmin service of raft-grpc-example. It invokes

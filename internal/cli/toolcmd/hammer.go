@@ -4,10 +4,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
+	"github.com/kvorum/kvorum/internal/hammer/runner"
 	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/usage"
-	"github.com/kvorum/kvorum/internal/verify/hammer/runner"
 )
 
 // NewHammerCommand returns "kvorum hammer" and its subcommands.

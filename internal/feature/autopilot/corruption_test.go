@@ -11,8 +11,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 )
 
 var corruptionTrials = flag.Uint64("corruption-trials", testrun.Size[uint64](4, 50),

@@ -39,7 +39,7 @@ import (
 
 // The tests in this file cause the condition of each finding, see it in all views, follow its
 // remedy, and see it clear. Those of the findings that need real processes or other releases
-// are in test/procedures/drills.
+// are in lab/suites/procedures/drills.
 
 // faultyDisk is a file system that can be full, and whose writes can be slow.
 type faultyDisk struct {

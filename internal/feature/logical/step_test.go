@@ -15,7 +15,7 @@ import (
 )
 
 // These tests pass random observations to the step functions, and check each result against the
-// invariants. Sequences of steps on whole machines are the subject of test/procedures/drills.
+// invariants. Sequences of steps on whole machines are the subject of lab/suites/procedures/drills.
 
 const stepSeeds = 20_000
 

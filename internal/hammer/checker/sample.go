@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/verify/history"
+	"github.com/kvorum/kvorum/internal/hammer/history"
 )
 
 const (

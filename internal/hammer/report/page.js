@@ -17,9 +17,9 @@
  * @typedef {import('./result.js').Reading} Reading
  * @typedef {import('./result.js').Fault} Fault
  * @typedef {import('./result.js').Evidence} Evidence
- * @typedef {import('../../../api/console/webui/chart.js').ChartData} ChartData
- * @typedef {import('../../../api/console/webui/chart.js').Point} Point
- * @typedef {import('../../../api/console/webui/element.js').Description} Description
+ * @typedef {import('../../api/console/webui/chart.js').ChartData} ChartData
+ * @typedef {import('../../api/console/webui/chart.js').Point} Point
+ * @typedef {import('../../api/console/webui/element.js').Description} Description
  * @typedef {string | undefined | Description | Description[]} Cell
  * @typedef {Interval & {ended: boolean}} MergedInterval
  * @typedef {{from: number, to: number, rate: number, longest: number, errors: number}} SlowPeriod

@@ -14,11 +14,11 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/internal/hammer/checker"
+	"github.com/kvorum/kvorum/internal/hammer/faultlab"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/devcluster"
 	"github.com/kvorum/kvorum/internal/util/usage"
-	"github.com/kvorum/kvorum/internal/verify/faultlab"
-	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
 )
 
 // defaultFaultEvery is the default interval between faults.

@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/internal/hammer/workload"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/textutil"
-	"github.com/kvorum/kvorum/internal/verify/hammer/workload"
 )
 
 const (

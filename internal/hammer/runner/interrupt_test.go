@@ -17,7 +17,7 @@ import (
 
 	"github.com/kvorum/kvorum"
 	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/internal/verify/hammer/workload"
+	"github.com/kvorum/kvorum/internal/hammer/workload"
 )
 
 // TestErrorKeepsEarlierRuns runs a sweep whose second run uses values that are too large for the

@@ -8,9 +8,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/hammer/kubeload"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/usage"
-	"github.com/kvorum/kvorum/internal/verify/hammer/kubeload"
 )
 
 // TestKubernetesProfile checks that a run sends every kind of request and leaves no trace.

@@ -12,10 +12,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/hammer/faultlab"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	child "github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/usage"
-	"github.com/kvorum/kvorum/internal/verify/faultlab"
 )
 
 // labCluster adapts the --lab cluster to FaultTarget.

@@ -7,8 +7,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/hammer/workload"
 	"github.com/kvorum/kvorum/internal/util/textutil"
-	"github.com/kvorum/kvorum/internal/verify/hammer/workload"
 )
 
 // warnLeftoverKeys reports keys of other runs under hammer's prefix. Leftover leases expire on

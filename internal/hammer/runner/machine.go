@@ -12,8 +12,8 @@ import (
 	"strings"
 
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/hammer/workload"
 	"github.com/kvorum/kvorum/internal/util/usage"
-	"github.com/kvorum/kvorum/internal/verify/hammer/workload"
 )
 
 // Machine describes the machine on which hammer ran.

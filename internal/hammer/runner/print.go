@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/internal/hammer/checker"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
-	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
 )
 
 func (r *Result) print(out io.Writer, format string) error {

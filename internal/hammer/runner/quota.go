@@ -13,11 +13,11 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/hammer/workload"
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
-	"github.com/kvorum/kvorum/internal/verify/hammer/workload"
 )
 
 // space is a cluster's database size and quota, if they are known.

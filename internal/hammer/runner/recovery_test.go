@@ -15,9 +15,9 @@ import (
 
 	"github.com/kvorum/kvorum"
 	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/internal/hammer/checker"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
-	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
 )
 
 // forgetfulVariable makes the test binary act as a kvorum that cannot restart from its own data.

@@ -7,9 +7,9 @@ import (
 	"io/fs"
 	"os"
 
+	"github.com/kvorum/kvorum/internal/hammer/report"
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/usage"
-	"github.com/kvorum/kvorum/internal/verify/hammer/report"
 )
 
 // reportFile is the path of the HTML report, or "" for no report.

@@ -8,9 +8,9 @@ import (
 	"slices"
 
 	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/internal/hammer/checker"
+	"github.com/kvorum/kvorum/internal/hammer/kubeload"
 	"github.com/kvorum/kvorum/internal/util/usage"
-	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
-	"github.com/kvorum/kvorum/internal/verify/hammer/kubeload"
 )
 
 // Result is the result of a whole benchmark, and its JSON representation.

@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/internal/hammer/checker"
+	"github.com/kvorum/kvorum/internal/hammer/faultlab"
+	"github.com/kvorum/kvorum/internal/hammer/workload"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/terminal"
-	"github.com/kvorum/kvorum/internal/verify/faultlab"
-	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
-	"github.com/kvorum/kvorum/internal/verify/hammer/workload"
 )
 
 // target is the system under test.

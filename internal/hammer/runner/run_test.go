@@ -24,12 +24,12 @@ import (
 	"github.com/kvorum/kvorum"
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/internal/hammer/checker"
+	"github.com/kvorum/kvorum/internal/hammer/workload"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/usage"
-	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
-	"github.com/kvorum/kvorum/internal/verify/hammer/workload"
 )
 
 // newMember runs a cluster of one member and returns its address.

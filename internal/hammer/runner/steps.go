@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/internal/hammer/workload"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/usage"
-	"github.com/kvorum/kvorum/internal/verify/hammer/workload"
 )
 
 // maxSteps limits the runs of a sweep, including repetitions.

@@ -17,7 +17,7 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/session"
 	"github.com/kvorum/kvorum/hammer"
-	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
+	"github.com/kvorum/kvorum/internal/hammer/checker"
 )
 
 // Client is one client of the workload. It implements hammer.Client.

@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
+	"github.com/kvorum/kvorum/internal/hammer/checker"
 )
 
 // rejecting fails every write with an error.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/hammer/checker"
 	"github.com/kvorum/kvorum/internal/util/usage"
-	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
 )
 
 // Limits of a workload.

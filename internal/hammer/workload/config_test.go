@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
+	"github.com/kvorum/kvorum/internal/hammer/checker"
 )
 
 func TestKeyAndValueRoundTrip(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
+	"github.com/kvorum/kvorum/internal/hammer/checker"
 )
 
 // TestSlowWatchersAreWaitedFor checks that a watcher that keeps receiving events is waited for up

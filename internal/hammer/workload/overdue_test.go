@@ -9,7 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum"
 	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
+	"github.com/kvorum/kvorum/internal/hammer/checker"
 )
 
 // TestLeasesThatDoNotExpire checks that only the leases that still exist at the end are recorded.

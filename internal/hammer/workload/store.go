@@ -14,9 +14,9 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/internal/hammer/checker"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
 	"github.com/kvorum/kvorum/internal/util/wait"
-	"github.com/kvorum/kvorum/internal/verify/hammer/checker"
 )
 
 // Store represents the store under test and the keys of one run.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 	"github.com/kvorum/kvorum/internal/util/level"
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"

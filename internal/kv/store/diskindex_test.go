@@ -15,8 +15,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/keyrun"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 

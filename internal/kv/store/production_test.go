@@ -19,10 +19,10 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 

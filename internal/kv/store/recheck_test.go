@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 	"github.com/kvorum/kvorum/internal/util/level"
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 

@@ -16,10 +16,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 )
 
 var spaceSeeds = flag.Uint64("space-seeds", testrun.Size[uint64](5, 100),

@@ -21,7 +21,7 @@ func TestEveryCodeIsTested(t *testing.T) {
 	if len(untested) != len(table) || len(rows) != len(table)+len(checklist) {
 		t.Fatalf("%d constants and %d rows define %d codes", len(untested), len(table), len(rows))
 	}
-	for _, dir := range []string{"internal/feature/logical", "test/procedures/drills"} {
+	for _, dir := range []string{"internal/feature/logical", "lab/suites/procedures/drills"} {
 		inspect(t, "../../../"+dir+"/*_test.go", func(call *ast.CallExpr) {
 			switch nameOf(call.Fun) {
 			case "shows", "tenantShows", "clientShows", "stopShows":

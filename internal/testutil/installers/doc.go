@@ -4,6 +4,6 @@
 // A member with data skips several startup checks, so an upgraded cluster would notice a wrong
 // refusal only when it loses a volume. Add a row before you add a refusal that etcd does not have.
 //
-// Package test/deployments/installers replays the later steps of some of these installers, with
-// container images and a real etcd. That is too slow for "make test".
+// Package lab/suites/deployments/installers replays the later steps of some of these installers,
+// with container images and a real etcd. That is too slow for "make test".
 package installers

@@ -17,7 +17,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member"
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 )
 
 // SmallDisk is the simulated disk of a member whose buffers are scaled down to match.

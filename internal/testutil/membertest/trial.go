@@ -16,7 +16,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member"
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 	"github.com/kvorum/kvorum/replica"
 )
 

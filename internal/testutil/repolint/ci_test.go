@@ -38,15 +38,15 @@ var suiteRow = regexp.MustCompile(`(?m)^(## .*\n)?(?:define )?suite\.([a-z0-9-]+
 
 func TestMakefileIsShort(t *testing.T) {
 	const maxTargets = 20
-	table := readFile(t, "test/suites.mk")
+	table := readFile(t, "lab/suites.mk")
 	rule := regexp.MustCompile(`(?m)^[^.#\s][^\s=]*:( |$)`)
 	if n := len(rule.FindAllString(readFile(t, "Makefile")+table, -1)); n > maxTargets {
-		t.Errorf("the Makefile has %d targets, and the limit is %d: add a row to test/suites.mk "+
+		t.Errorf("the Makefile has %d targets, and the limit is %d: add a row to lab/suites.mk "+
 			"instead", n, maxTargets)
 	}
 	for _, row := range suiteRow.FindAllStringSubmatch(table, -1) {
 		if row[1] == "" {
-			t.Errorf("test/suites.mk: %s has no description", row[2])
+			t.Errorf("lab/suites.mk: %s has no description", row[2])
 		}
 	}
 }
@@ -54,7 +54,7 @@ func TestMakefileIsShort(t *testing.T) {
 func TestMentionedMakeTargetsExist(t *testing.T) {
 	makefile := readFile(t, "Makefile")
 	suites := make(map[string]bool)
-	for _, row := range suiteRow.FindAllStringSubmatch(readFile(t, "test/suites.mk"), -1) {
+	for _, row := range suiteRow.FindAllStringSubmatch(readFile(t, "lab/suites.mk"), -1) {
 		suites[row[2]] = true
 	}
 	count := 0
@@ -71,7 +71,7 @@ func TestMentionedMakeTargetsExist(t *testing.T) {
 				}
 				for name := range strings.SplitSeq(match[2], ",") {
 					if match[1] == "suite" && name != "" && !suites[name] {
-						t.Errorf("%s: test/suites.mk has no row %s", p, name)
+						t.Errorf("%s: lab/suites.mk has no row %s", p, name)
 					}
 				}
 			}

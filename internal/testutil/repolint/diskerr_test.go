@@ -13,7 +13,7 @@ func TestStorageErrorsHaveOneMeaning(t *testing.T) {
 		regexp.MustCompile(`\.GetDiskUsage\(`):                                    "disk.Usage",
 	}
 	exempt := []string{
-		"internal/util/diskerr", "internal/util/disk", "replica/eintr", "internal/verify",
+		"internal/util/diskerr", "internal/util/disk", "replica/eintr", "internal/hammer",
 		"internal/testutil",
 	}
 	for _, f := range goFiles(t) {

@@ -11,7 +11,7 @@ import (
 // its own layer and of the layers before it.
 var layers = []string{
 	"util", "raft", "kv", "cluster", "storage", "member", "telemetry", "ops", "api",
-	"lifecycle", "feature", "node", "recovery", "verify", "cli", "testutil",
+	"lifecycle", "feature", "node", "recovery", "hammer", "cli", "testutil",
 }
 
 // libraries are the packages that programs link without the key-value server.
@@ -181,13 +181,9 @@ func TestLibrariesDoNotLinkTheServer(t *testing.T) {
 }
 
 func TestOnlyTestsImportTestutil(t *testing.T) {
-	forTests := func(dir string) bool {
-		// Package programs also serves the benchmarks and the runner of etcd's tests.
-		return within(dir, "internal/testutil", "test/harness") && dir != "test/harness/programs"
-	}
 	for dir, targets := range importGraph(t) {
 		for _, target := range targets {
-			if forTests(target) && !forTests(dir) {
+			if within(target, "internal/testutil") && !within(dir, "internal/testutil", "lab") {
 				t.Errorf("%s imports %s outside of a test", dir, target)
 			}
 		}

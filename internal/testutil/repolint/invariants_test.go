@@ -15,7 +15,7 @@ func TestInvariantsNameTheirTests(t *testing.T) {
 		t.Fatal(err)
 	}
 	tests, code := make(map[string]bool), ""
-	for _, f := range goFiles(t) {
+	for _, f := range parseFiles(t, files(t, ".go")) {
 		text, err := os.ReadFile(filepath.Join(root, f.path))
 		if err != nil {
 			t.Fatal(err)

@@ -19,7 +19,7 @@ const (
 )
 
 // otherModules are directories with a go.mod of their own.
-var otherModules = []string{"bench", "test", "kubernetes", "tools"}
+var otherModules = []string{"lab", "kubernetes", "tools"}
 
 // skippedDirs are exempt from all checks.
 var skippedDirs = []string{

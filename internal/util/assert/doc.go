@@ -15,6 +15,6 @@
 //		assert.That(slices.IsSorted(revisions), "the revisions %v ascend", revisions)
 //	}
 //
-// The switch is a variable and not a build tag, because "kvorum sim" runs these checks in the
+// The switch is a variable and not a build tag, because "kvorum-lab sim" runs these checks in the
 // released binary.
 package assert

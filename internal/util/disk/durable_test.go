@@ -13,8 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 	"github.com/kvorum/kvorum/internal/util/disk"
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
 )
 
 func read(t *testing.T, fs *simdisk.FS, path string) string {

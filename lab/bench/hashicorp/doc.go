@@ -2,7 +2,7 @@
 // with its bolt store. Both use default settings, sync every write, and run as three local
 // processes, with the load generated inside the leader.
 //
-//	cd bench/hashicorp && go run . -duration 10s
+//	cd lab/bench/hashicorp && go run . -duration 10s
 //
 // The members are child processes that use a temporary directory and are stopped on exit.
 package main

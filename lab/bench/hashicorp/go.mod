@@ -1,4 +1,4 @@
-module github.com/kvorum/kvorum/bench/hashicorp
+module github.com/kvorum/kvorum/lab/bench/hashicorp
 
 go 1.26.0
 
@@ -57,4 +57,4 @@ require (
 	google.golang.org/protobuf v1.36.12 // indirect
 )
 
-replace github.com/kvorum/kvorum => ../..
+replace github.com/kvorum/kvorum => ../../..

@@ -14,7 +14,7 @@ import (
 	"github.com/kvorum/kvorum/examples/raftdemo/load"
 	"github.com/kvorum/kvorum/hammer"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/test/harness/programs"
+	"github.com/kvorum/kvorum/lab/harness/programs"
 )
 
 const (
@@ -28,7 +28,7 @@ const (
 
 // Build compiles the programs in examples/raftdemo and returns their directory.
 func Build(ctx context.Context, repo string) (dir string, err error) {
-	b := programs.Builder{Repo: repo, Out: filepath.Join(repo, "bench", ".build", "raftdemo")}
+	b := programs.Builder{Repo: repo, Out: filepath.Join(repo, "lab", "bench", ".build", "raftdemo")}
 	for _, name := range []string{"kvstore", "diskstorage", "logger", "recovery"} {
 		built, err := b.Build(ctx, "examples/raftdemo", name, "./"+name)
 		if err != nil {

@@ -17,7 +17,7 @@ import (
 // TestExperiments runs each experiment with the real programs and minimal workloads.
 func TestExperiments(t *testing.T) {
 	testrun.RequireFull(t)
-	built, err := Build(t.Context(), "../..")
+	built, err := Build(t.Context(), "../../..")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -141,7 +141,7 @@ func ParseRow(name string) (string, error) {
 	if IsMemory(name) || slices.ContainsFunc(NewShape("users", 1, 0).mustOperations(), has) {
 		return name, nil
 	}
-	return "", fmt.Errorf("unknown row %q: see bench/search/operations.txt", name)
+	return "", fmt.Errorf("unknown row %q: see lab/bench/search/operations.txt", name)
 }
 
 func (o operation) hasAny(rows []string) bool {

@@ -1,4 +1,4 @@
-package toolcmd
+package main
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
-	"github.com/kvorum/kvorum/internal/verify/sim"
+	"github.com/kvorum/kvorum/lab/sim"
 )
 
 // simProgressInterval is the minimum time between updates of the progress line.
@@ -29,8 +29,8 @@ type simCommand struct {
 	output  terminal.OutputFlag
 }
 
-// NewSimCommand returns "kvorum sim".
-func NewSimCommand() *cobra.Command {
+// newSimCommand returns "kvorum-lab sim".
+func newSimCommand() *cobra.Command {
 	c := &simCommand{}
 	cmd := &cobra.Command{
 		Use:   "sim",
@@ -43,9 +43,9 @@ For a failing seed, the output includes a command that reproduces the run exactl
 docs/internals/simulator.md for details.
 
 --mutant injects a deliberate bug that the simulator must detect; "--mutant list" lists the bugs.`,
-		Example: `  kvorum sim --count 2000
-  kvorum sim --seed 17 --count 1 -v
-  kvorum sim --count 100 --mutant forgotten-vote`,
+		Example: `  kvorum-lab sim --count 2000
+  kvorum-lab sim --seed 17 --count 1 -v
+  kvorum-lab sim --count 100 --mutant forgotten-vote`,
 		Args: cmdutil.ExactArgs(),
 		RunE: c.run,
 	}

@@ -29,11 +29,11 @@ func TestSim(t *testing.T) {
 func TestSimFailure(t *testing.T) {
 	status, out, _ := runSim(t, "--seed", "3", "--count", "9", "--workers", "1", "--store",
 		"memory", "--members", "3", "--mutant", "local-read")
-	if status != exitFailure {
+	if status != 1 {
 		t.Fatalf("status %d, output:\n%s", status, out)
 	}
 	for _, want := range []string{
-		"FAILED seed ", "revisions: ", "\nreplay: go run ./cmd/kvorum sim --seed ",
+		"FAILED seed ", "revisions: ", "\nreplay: go run -C lab ./cmd/kvorum-lab sim --seed ",
 		" --count 1 --members 3 --store memory --mutant local-read\n",
 	} {
 		if !strings.Contains(out, want) {

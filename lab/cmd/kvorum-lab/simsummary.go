@@ -1,4 +1,4 @@
-package toolcmd
+package main
 
 import (
 	"fmt"
@@ -7,10 +7,10 @@ import (
 
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
-	"github.com/kvorum/kvorum/internal/verify/sim"
+	"github.com/kvorum/kvorum/lab/sim"
 )
 
-// simSummary is the result of kvorum sim.
+// simSummary is the result of kvorum-lab sim.
 type simSummary struct {
 	sim.Options
 	sim.Report

@@ -1,8 +1,7 @@
 // Package fakekubelet runs Kubernetes pods as local processes for tests. It runs each container's
 // command with the environment, files, DNS names, address and user that a kubelet would provide,
-// runs its probes, and restarts it when it exits. The tests in deploy use it without an API server,
-// as do those in test/deployments/installers. The tests in kubernetes/cluster use it with a real
-// one.
+// runs its probes, and restarts it when it exits. The tests in lab/suites/deployments use it
+// without an API server. The tests in lab/suites/kubernetes use it with a real one.
 //
 // A test that calls [Isolate] is rerun as PID 1 with its own network and mounts, so its processes
 // exit with it and cannot reach the outside. There, a [Node] is a bridge, and each [Pod] is a

@@ -40,28 +40,27 @@ type Builder struct {
 }
 
 // Default returns the Builder for the repository of the working directory. Its output directory is
-// test/.build, which all suites share.
+// lab/.build, which all suites share.
 func Default() (Builder, error) {
 	repo, err := FindRepo()
-	return Builder{Repo: repo, Out: filepath.Join(repo, "test", ".build")}, err
+	return Builder{Repo: repo, Out: filepath.Join(repo, "lab", ".build")}, err
 }
 
 // FindRepo returns the repository root: the nearest directory at or above the working directory
-// that contains bench, test and go.mod.
+// that contains lab/go.mod.
 func FindRepo() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {
 		return "", fmt.Errorf("failed to find the repository: %w", err)
 	}
 	for {
-		if isDir(dir, "test") && isDir(dir, "bench") && isFile(dir, "go.mod") {
+		if isFile(dir, "lab/go.mod") {
 			return dir, nil
 		}
 		up := filepath.Dir(dir)
 		if up == dir {
-			return "",
-				errors.New("repository not found: no parent directory contains bench, test " +
-					"and go.mod; run this inside the repository")
+			return "", errors.New("repository not found: no parent directory contains " +
+				"lab/go.mod; run this inside the repository")
 		}
 		dir = up
 	}
@@ -72,32 +71,32 @@ func (b Builder) Kvorum(ctx context.Context) (string, error) {
 	return b.build(ctx, KvorumVariable, ".", "kvorum", kvorumPackage)
 }
 
-// Etcd builds the etcd server that test/harness/programs/etcd/go.mod pins, with its published
+// Etcd builds the etcd server that lab/harness/programs/etcd/go.mod pins, with its published
 // dependencies, or returns the executable in ETCD_BIN.
 func (b Builder) Etcd(ctx context.Context) (string, error) {
-	return b.build(ctx, EtcdVariable, "test/harness/programs/etcd", "etcd", etcdPackage)
+	return b.build(ctx, EtcdVariable, "lab/harness/programs/etcd", "etcd", etcdPackage)
 }
 
-// Etcd35 builds the etcd 3.5 server that test/harness/programs/etcd35/go.mod pins, or returns the
+// Etcd35 builds the etcd 3.5 server that lab/harness/programs/etcd35/go.mod pins, or returns the
 // executable in ETCD35_BIN.
 func (b Builder) Etcd35(ctx context.Context) (string, error) {
-	return b.build(ctx, Etcd35Variable, "test/harness/programs/etcd35", "etcd-3.5", etcdPackage)
+	return b.build(ctx, Etcd35Variable, "lab/harness/programs/etcd35", "etcd-3.5", etcdPackage)
 }
 
-// Etcd36 builds the etcd 3.6 server that test/harness/programs/etcd36/go.mod pins, or returns the
+// Etcd36 builds the etcd 3.6 server that lab/harness/programs/etcd36/go.mod pins, or returns the
 // executable in ETCD36_BIN.
 func (b Builder) Etcd36(ctx context.Context) (string, error) {
-	return b.build(ctx, Etcd36Variable, "test/harness/programs/etcd36", "etcd-3.6", etcdPackage)
+	return b.build(ctx, Etcd36Variable, "lab/harness/programs/etcd36", "etcd-3.6", etcdPackage)
 }
 
 // Etcdctl builds etcdctl, or returns the executable in ETCDCTL_BIN.
 func (b Builder) Etcdctl(ctx context.Context) (string, error) {
-	return b.build(ctx, EtcdctlVariable, "test/harness/programs/etcd", "etcdctl", etcdctlPackage)
+	return b.build(ctx, EtcdctlVariable, "lab/harness/programs/etcd", "etcdctl", etcdctlPackage)
 }
 
 // Etcdutl builds etcdutl, or returns the executable in ETCDUTL_BIN.
 func (b Builder) Etcdutl(ctx context.Context) (string, error) {
-	return b.build(ctx, EtcdutlVariable, "test/harness/programs/etcd", "etcdutl", etcdutlPackage)
+	return b.build(ctx, EtcdutlVariable, "lab/harness/programs/etcd", "etcdutl", etcdutlPackage)
 }
 
 func (b Builder) build(ctx context.Context, variable, module, name, pkg string) (string, error) {
@@ -137,11 +136,6 @@ func (b Builder) Build(ctx context.Context, module, name, pkg string) (string, e
 		return "", fmt.Errorf("build %s: %w", name, err)
 	}
 	return out, nil
-}
-
-func isDir(dir, name string) bool {
-	info, err := os.Stat(filepath.Join(dir, name))
-	return err == nil && info.IsDir()
 }
 
 func isFile(dir, name string) bool {

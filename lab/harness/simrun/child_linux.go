@@ -18,8 +18,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli"
 	"github.com/kvorum/kvorum/internal/util/disk"
-	"github.com/kvorum/kvorum/test/harness"
-	"github.com/kvorum/kvorum/test/harness/simos"
+	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/harness/simos"
 )
 
 // Kvorum is the simulated executable.

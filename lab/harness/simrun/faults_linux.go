@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/util/wait"
-	"github.com/kvorum/kvorum/test/harness/simos"
+	"github.com/kvorum/kvorum/lab/harness/simos"
 )
 
 // Target is the machine on which a fault starts.

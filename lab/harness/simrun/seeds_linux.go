@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/test/harness"
-	"github.com/kvorum/kvorum/test/harness/simos"
+	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/harness/simos"
 )
 
 var (

@@ -1,5 +1,5 @@
 // Command mutants performs mutation testing. It injects deliberate bugs one at a time, and reports
-// which test catches each and whether kvorum hammer or kvorum sim detects it. Each check that
+// which test catches each and whether kvorum hammer or kvorum-lab sim detects it. Each check that
 // fails is repeated without the bug, and must then pass. The source is not modified: the go command
 // receives a changed copy of the file through -overlay. The simulator has further mutants of its
 // own.

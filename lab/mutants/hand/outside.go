@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// outsideTimeout bounds the search by kvorum hammer or kvorum sim.
+// outsideTimeout bounds the search by kvorum hammer or kvorum-lab sim.
 const outsideTimeout = 3 * time.Minute
 
 // finding matches their report of a violated guarantee or a failing seed.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/testutil/sourcepatch"
+	"github.com/kvorum/kvorum/lab/mutants/sourcepatch"
 )
 
 // mutants undo one clause each of the safety arguments in docs/internals/raft-extensions.md. They

@@ -11,8 +11,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/hammer/history"
 	"github.com/kvorum/kvorum/internal/kv/lease"
-	"github.com/kvorum/kvorum/internal/verify/history"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )

@@ -14,12 +14,12 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/internal/hammer/history"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
-	"github.com/kvorum/kvorum/internal/verify/history"
-	"github.com/kvorum/kvorum/internal/verify/sim/simdisk"
+	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 	"github.com/kvorum/kvorum/replica/group"
 )
 

@@ -78,5 +78,5 @@ for (const root of process.argv.slice(2)) {
     }
   }
 }
-const to = new URL('../../internal/api/console/page/kubernetes.json', import.meta.url);
+const to = new URL('../../../internal/api/console/page/kubernetes.json', import.meta.url);
 writeFileSync(to, `${JSON.stringify(messages, null, 0).replaceAll('","', '",\n"')}\n`);

@@ -1,4 +1,4 @@
-package cluster
+package kubernetes
 
 import (
 	"context"
@@ -12,8 +12,8 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
-	"github.com/kvorum/kvorum/internal/testutil/rollout"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
+	"github.com/kvorum/kvorum/lab/harness/rollout"
 )
 
 const chart = "deploy/chart"
@@ -201,7 +201,7 @@ func trySecure(p *plane, r release) {
 // tryScenarios validates each scenario with a server-side dry run, and runs one load job to
 // completion.
 func tryScenarios(p *plane, r release) {
-	files, err := filepath.Glob(filepath.Join("..", "..", chart, "scenarios", "*.yaml"))
+	files, err := filepath.Glob(filepath.Join("..", "..", "..", chart, "scenarios", "*.yaml"))
 	if err != nil || len(files) == 0 {
 		p.t.Fatalf("no scenarios found: %v", err)
 	}

@@ -1,4 +1,4 @@
-package cluster
+package kubernetes
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/kvorum/kvorum/client/fence"
-	"github.com/kvorum/kvorum/internal/testutil/fakekubelet"
+	"github.com/kvorum/kvorum/lab/harness/fakekubelet"
 )
 
 var rounds = flag.Int("rounds", 2, "number of times to inject each leader failure")

@@ -1,4 +1,4 @@
-package cluster
+package kubernetes
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/internal/testutil/rollout"
+	"github.com/kvorum/kvorum/lab/harness/rollout"
 )
 
 // TestMembers applies the manifest, then scales and upgrades the cluster under a write load with
@@ -35,7 +35,7 @@ func TestMembers(t *testing.T) {
 
 // createPeerSecret runs the commands at the top of the manifest that create its certificate.
 func (p *plane) createPeerSecret() {
-	manifest, err := os.ReadFile("../../deploy/kubernetes/kvorum.yaml")
+	manifest, err := os.ReadFile("../../../deploy/kubernetes/kvorum.yaml")
 	must(p.t, err)
 	commands := regexp.MustCompile(`(?s)openssl req.*ca.crt=tls.crt`).Find(manifest)
 	script := fmt.Sprintf("cd %s; PATH=%s:$PATH\n%s", p.t.TempDir(), *programs,

@@ -1,4 +1,4 @@
-package cluster
+package kubernetes
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
-	"github.com/kvorum/kvorum/internal/testutil/fakekubelet"
+	"github.com/kvorum/kvorum/lab/harness/fakekubelet"
 )
 
 const (
@@ -156,7 +156,7 @@ func (p *plane) command(program string, args []string) (string, error) {
 	ctx, cancel := context.WithTimeout(p.t.Context(), stepTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Dir = filepath.Join("..", "..")
+	cmd.Dir = filepath.Join("..", "..", "..")
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("%s %s: %w: %s", filepath.Base(program), strings.Join(args, " "), err, out)

@@ -1,4 +1,4 @@
-package cluster
+package kubernetes
 
 import (
 	"fmt"
@@ -14,7 +14,7 @@ import (
 	discovery "k8s.io/api/discovery/v1"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/kvorum/kvorum/internal/testutil/fakekubelet"
+	"github.com/kvorum/kvorum/lab/harness/fakekubelet"
 )
 
 // services stands in for kube-proxy and cluster DNS. It forwards connections and resolves names

@@ -240,7 +240,7 @@ rows:
 
   - name: kubeadm
     source: the output of kubeadm
-    manifest: &kubeadm test/deployments/installers/testdata/kubeadm-etcd.yaml
+    manifest: &kubeadm lab/suites/deployments/installers/testdata/kubeadm-etcd.yaml
 
   - name: kubespray
     source: kubernetes-sigs/kubespray bd87c7f3, roles/etcd/templates/etcd.env.j2

@@ -139,7 +139,7 @@ func TestDataComesAcross(t *testing.T) {
 }
 
 func TestGuideShowsTheTestedExport(t *testing.T) {
-	guide, err := os.ReadFile("../../../docs/guides/from-hashicorp-raft.md")
+	guide, err := os.ReadFile("../../../../docs/guides/from-hashicorp-raft.md")
 	must(t, err)
 	source, err := os.ReadFile("migration_test.go")
 	must(t, err)

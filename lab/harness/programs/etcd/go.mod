@@ -1,4 +1,4 @@
-module github.com/kvorum/kvorum/test/harness/programs/etcd
+module github.com/kvorum/kvorum/lab/harness/programs/etcd
 
 go 1.26.0
 

@@ -1,4 +1,4 @@
-module github.com/kvorum/kvorum/test/harness/programs/etcd35
+module github.com/kvorum/kvorum/lab/harness/programs/etcd35
 
 go 1.26.0
 

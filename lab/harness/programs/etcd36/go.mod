@@ -1,4 +1,4 @@
-module github.com/kvorum/kvorum/test/harness/programs/etcd36
+module github.com/kvorum/kvorum/lab/harness/programs/etcd36
 
 go 1.26.0
 

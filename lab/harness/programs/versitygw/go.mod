@@ -1,4 +1,4 @@
-module github.com/kvorum/kvorum/test/harness/programs/versitygw
+module github.com/kvorum/kvorum/lab/harness/programs/versitygw
 
 go 1.26.0
 

@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { collectErrors, launch, serve } from '../browser.js';
 import { timeout } from '../wait.js';
 
-const folder = fileURLToPath(new URL('../../../internal/api/console/webui', import.meta.url));
+const folder = fileURLToPath(new URL('../../../../internal/api/console/webui', import.meta.url));
 const started = Date.parse('2026-03-01T12:00:00Z');
 const second = 1e9;
 
@@ -77,7 +77,7 @@ after(async () => {
 async function open(width, runs, more) {
   const file = (/** @type {string} */ name) =>
     readFileSync(
-      new URL(`../../../internal/verify/hammer/report/${name}`, import.meta.url),
+      new URL(`../../../../internal/hammer/report/${name}`, import.meta.url),
       'utf8',
     );
   const member = { endpoint: 'm1:2379', name: 'm1', id: '1', cluster: '2', version: '3.7.0' };

@@ -4,8 +4,8 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 
 // A member serves both directories as one.
-const story = new URL('../../../internal/api/console/page/timeline.js', import.meta.url);
-const shared = new URL('../../../internal/api/console/webui/', import.meta.url);
+const story = new URL('../../../../internal/api/console/page/timeline.js', import.meta.url);
+const shared = new URL('../../../../internal/api/console/webui/', import.meta.url);
 const source = readFileSync(story, 'utf8').replace("'./format.js'", `'${shared}format.js'`);
 const { timeline } = await import(`data:text/javascript,${encodeURIComponent(source)}`);
 

@@ -179,7 +179,7 @@ test('a compacted revision is restored from the archive', async () => {
 test('the history of a Kubernetes object is decoded, also from the archive', async () => {
   const key = '/registry/configmaps/default/s';
   const stored = readFileSync(
-    new URL('../../../internal/kv/kubeobject/testdata/stored-configmap.bin', import.meta.url),
+    new URL('../../../../internal/kv/kubeobject/testdata/stored-configmap.bin', import.meta.url),
   );
   await cluster.put(key, stored);
   await cluster.put(key, Buffer.from(stored.toString('latin1').replace('dd2f', 'aaaa'), 'latin1'));

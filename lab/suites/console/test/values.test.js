@@ -238,7 +238,7 @@ test('a diff shows a change in a long line, and marks what it cuts', async () =>
 });
 
 test('the copy of jsdiff is that of the pinned package', () => {
-  const copy = new URL('../../../internal/api/console/page/jsdiff/', import.meta.url),
+  const copy = new URL('../../../../internal/api/console/page/jsdiff/', import.meta.url),
     original = new URL('../node_modules/diff/', import.meta.url);
   const scripts = readdirSync(copy, { recursive: true, encoding: 'utf8' }).filter((name) =>
     name.endsWith('.js'),

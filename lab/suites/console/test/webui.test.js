@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { withUnit } from '../../../internal/api/console/webui/format.js';
+import { withUnit } from '../../../../internal/api/console/webui/format.js';
 import { collectErrors, launch, serve } from '../browser.js';
 import { timeout } from '../wait.js';
 
-const folder = fileURLToPath(new URL('../../../internal/api/console/webui', import.meta.url));
+const folder = fileURLToPath(new URL('../../../../internal/api/console/webui', import.meta.url));
 const blank = `<!doctype html><html lang="en"><title>Elements</title>
 <link rel="stylesheet" href="/theme.css"><script type="module" src="/chart.js"></script>
 <script type="module" src="/tree.js"></script><main></main></html>`;

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 
 const source = readFileSync(
-  new URL('../../../internal/api/console/page/witness.js', import.meta.url),
+  new URL('../../../../internal/api/console/page/witness.js', import.meta.url),
   'utf8',
 );
 const { countVotes } = await import(`data:text/javascript,${encodeURIComponent(source)}`);

@@ -12,10 +12,10 @@
 # second to "systemd.debug_shell=ttyS1 systemd.run_failure_action=none".
 set -euo pipefail
 test=$1 dist=$(realpath "$2")
-repo=$(realpath "$(dirname "$0")/../../..")
+repo=$(realpath "$(dirname "$0")/../../../..")
 work=$(mktemp -d)
 trap 'rm -rf --one-file-system "$work"' EXIT
-cp -r "$repo/test/deployments/hosts/inside" "$work/mnt"
+cp -r "$repo/lab/suites/deployments/hosts/inside" "$work/mnt"
 
 boot_container() {
 	local root=$work/root status=133

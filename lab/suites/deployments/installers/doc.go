@@ -2,7 +2,7 @@
 // only tests, which require Linux with user namespaces.
 //
 // The tests build the images with tools/images, unpack them, and run each container in a chroot
-// with a read-only root file system (see internal/testutil/fakekubelet). Each member has its own
+// with a read-only root file system (see lab/harness/fakekubelet). Each member has its own
 // network namespace. A test replays one installer's command line, user, probes, API calls and file
 // operations, as found in the installer's source. It starts with a real etcd.
 //

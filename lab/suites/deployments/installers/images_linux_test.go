@@ -22,9 +22,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/testutil/fakekubelet"
-	"github.com/kvorum/kvorum/test/harness"
-	"github.com/kvorum/kvorum/test/harness/programs"
+	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/harness/fakekubelet"
+	"github.com/kvorum/kvorum/lab/harness/programs"
 )
 
 var archivesFlag = flag.String("images", "",
@@ -153,7 +153,7 @@ func buildImages(ctx context.Context, b programs.Builder, dist string) (string, 
 	for name, build := range map[string]func(context.Context) (string, error){
 		"kvorum": b.Kvorum, "etcdutl": b.Etcdutl,
 		"etcdctl": func(ctx context.Context) (string, error) {
-			return b.Build(ctx, "test/harness/programs/etcd", "image-etcdctl", "./etcdctl")
+			return b.Build(ctx, "lab/harness/programs/etcd", "image-etcdctl", "./etcdctl")
 		},
 	} {
 		program, err := build(ctx)

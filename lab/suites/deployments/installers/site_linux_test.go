@@ -17,8 +17,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
-	"github.com/kvorum/kvorum/internal/testutil/fakekubelet"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/harness/fakekubelet"
 )
 
 type client = clientv3.Client

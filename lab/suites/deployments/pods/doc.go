@@ -1,3 +1,3 @@
-// Package deploy tests the deployment files in this directory. The tests run the pods of the
-// Kubernetes manifest as local processes, then scale and upgrade them.
-package deploy
+// Package pods tests the Kubernetes manifests in deploy. The tests run their pods as local
+// processes, then scale and upgrade them.
+package pods

@@ -1,4 +1,4 @@
-package deploy
+package pods
 
 import (
 	"os"
@@ -9,8 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/testutil/fakekubelet"
 	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/lab/harness/fakekubelet"
 )
 
 // TestPodsKeepTheLastCopy scales up onto a retained volume, after the other pods have lost theirs
@@ -25,7 +25,7 @@ func TestPodsKeepTheLastCopy(t *testing.T) {
 	if !fakekubelet.Isolate(t, podTestTimeout) {
 		return
 	}
-	s := newSet(t, os.Getenv(programVariable), filepath.Join("kubernetes", "kvorum.yaml"))
+	s := newSet(t, os.Getenv(programVariable), filepath.Join(manifests, "kvorum.yaml"))
 	for _, replicas := range []int{4, 3, 0} {
 		must(t, s.Scale(replicas))
 		must(t, s.AwaitReady())

@@ -1,4 +1,4 @@
-package deploy
+package pods
 
 import (
 	"os"
@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/testutil/fakekubelet"
 	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/lab/harness/fakekubelet"
 )
 
 // tenantSet is a set whose pods host logical clusters.
@@ -27,7 +27,7 @@ func newTenantSet(t *testing.T) (s tenantSet, ok bool) {
 	if !fakekubelet.Isolate(t, podTestTimeout) {
 		return s, false
 	}
-	s.set = newSet(t, os.Getenv(programVariable), filepath.Join("kubernetes", "kvorum.yaml"))
+	s.set = newSet(t, os.Getenv(programVariable), filepath.Join(manifests, "kvorum.yaml"))
 	t.Cleanup(func() {
 		if t.Failed() {
 			s.logs()

@@ -1,4 +1,4 @@
-package deploy
+package pods
 
 import (
 	"errors"
@@ -15,13 +15,16 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli/leasecmd/elector"
 	"github.com/kvorum/kvorum/internal/node/config"
-	"github.com/kvorum/kvorum/internal/testutil/fakekubelet"
+	"github.com/kvorum/kvorum/lab/harness/fakekubelet"
 )
+
+// manifests is the directory of the files that these tests run.
+const manifests = "../../../../deploy/kubernetes"
 
 // podOf returns the pod template of the controller of the given kind in a manifest.
 func podOf(t *testing.T, name, kind string) fakekubelet.Spec {
 	t.Helper()
-	f, err := os.Open(filepath.Join("kubernetes", name))
+	f, err := os.Open(filepath.Join(manifests, name))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package deploy
+package pods
 
 import (
 	"flag"
@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/internal/testutil/fakekubelet"
-	"github.com/kvorum/kvorum/internal/testutil/rollout"
+	"github.com/kvorum/kvorum/lab/harness/fakekubelet"
+	"github.com/kvorum/kvorum/lab/harness/rollout"
 )
 
 // podTestTimeout bounds the whole test.
@@ -40,7 +40,7 @@ func TestPodsComeAndGo(t *testing.T) {
 		return
 	}
 	began := time.Now()
-	s := newSet(t, os.Getenv(programVariable), filepath.Join("kubernetes", "kvorum.yaml"))
+	s := newSet(t, os.Getenv(programVariable), filepath.Join(manifests, "kvorum.yaml"))
 	defer func() {
 		if t.Failed() {
 			s.logs()
@@ -54,7 +54,7 @@ func TestPodsComeAndGo(t *testing.T) {
 func build(t *testing.T) string {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "kvorum")
-	cmd := exec.CommandContext(t.Context(), "go", "build", "-o", program, "../cmd/kvorum")
+	cmd := exec.CommandContext(t.Context(), "go", "build", "-o", program, "../../../../cmd/kvorum")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

@@ -1,4 +1,4 @@
-package deploy
+package pods
 
 import (
 	"os"
@@ -11,7 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/internal/testutil/fakekubelet"
+	"github.com/kvorum/kvorum/lab/harness/fakekubelet"
 )
 
 // TestPodsBeginWithAnArchive runs the restore job and then the manifest's pods, and checks that
@@ -27,7 +27,7 @@ func TestPodsBeginWithAnArchive(t *testing.T) {
 		return
 	}
 	program := os.Getenv(programVariable)
-	s := newSet(t, program, filepath.Join("kubernetes", "kvorum.yaml"))
+	s := newSet(t, program, filepath.Join(manifests, "kvorum.yaml"))
 	defer func() {
 		if t.Failed() {
 			s.logs()

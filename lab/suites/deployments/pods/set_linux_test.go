@@ -1,4 +1,4 @@
-package deploy
+package pods
 
 import (
 	"crypto/tls"
@@ -18,7 +18,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
-	"github.com/kvorum/kvorum/internal/testutil/fakekubelet"
+	"github.com/kvorum/kvorum/lab/harness/fakekubelet"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 var (

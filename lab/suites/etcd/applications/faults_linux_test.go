@@ -11,8 +11,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kvorum/kvorum/internal/verify/faultlab"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/internal/hammer/faultlab"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // fault is something that happens to a cluster. All members serve again when inject returns.

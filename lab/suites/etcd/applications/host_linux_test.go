@@ -16,7 +16,7 @@ import (
 	"testing"
 	"text/template"
 
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // programsVariable names a directory for the installed programs, instead of the user's cache.

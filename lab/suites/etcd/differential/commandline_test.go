@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // servers returns the paths of etcd and of the subject, symlinked as "etcd".

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/kvorum/kvorum/test/harness/programs"
+	"github.com/kvorum/kvorum/lab/harness/programs"
 )
 
 // differencesFile lists the accepted differences from etcd and their reasons.

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvorum/kvorum/test/harness/programs"
+	"github.com/kvorum/kvorum/lab/harness/programs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/session"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // TestSessionSettlesALostLock loses the response to a lock request, or delivers the request only

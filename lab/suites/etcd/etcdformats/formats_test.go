@@ -24,9 +24,9 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/migration/etcdpeer"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/lab/harness"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
-	"github.com/kvorum/kvorum/test/harness"
 )
 
 const (

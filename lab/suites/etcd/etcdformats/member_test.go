@@ -17,7 +17,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/feature/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/feature/migration/etcdpeer"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // member is a minimal Raft follower that consists of a Transport and a Writer. It has no state

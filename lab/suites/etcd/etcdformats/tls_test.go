@@ -20,7 +20,7 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/migration/etcddir"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // TestPeerTLS checks that etcd's peer protocol is subject to the peer TLS flags in both directions.

@@ -9,6 +9,6 @@
 // Each test runs in its own process and, where possible, its own network namespace, because etcd's
 // tests use fixed ports.
 //
-// test/etcd/etcdsuite/README.md lists the expected failures with their reasons. The run fails if an
-// unlisted test fails or is skipped, or if a listed test passes.
+// lab/suites/etcd/etcdsuite/README.md lists the expected failures with their reasons. The run fails
+// if an unlisted test fails or is skipped, or if a listed test passes.
 package main

@@ -13,11 +13,11 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kvorum/kvorum/test/harness/programs"
+	"github.com/kvorum/kvorum/lab/harness/programs"
 )
 
 // exceptionsFile lists the expected failures and their reasons.
-const exceptionsFile = "test/etcd/etcdsuite/README.md"
+const exceptionsFile = "lab/suites/etcd/etcdsuite/README.md"
 
 // quickTests matches the subset that runs every night: fast tests that cover each API, request
 // type and TLS setting once.
@@ -50,7 +50,7 @@ func main() {
 	flag.IntVar(&o.parallel, "parallel", 2, "number of tests to run concurrently")
 	flag.DurationVar(&o.limit, "timeout", 3*time.Minute, "timeout for each test")
 	flag.StringVar(&o.logs, "logs", "",
-		"`directory` for test output (default test/.build/etcdsuite)")
+		"`directory` for test output (default lab/.build/etcdsuite)")
 	flag.Parse()
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -84,7 +84,7 @@ func run(ctx context.Context, o options) (passed bool, err error) {
 		return false, fmt.Errorf("%s: %w", exceptionsFile, err)
 	}
 	b := builder{
-		Builder: programs.Builder{Repo: repo, Out: filepath.Join(repo, "test", ".build")},
+		Builder: programs.Builder{Repo: repo, Out: filepath.Join(repo, "lab", ".build")},
 		logs:    o.logs,
 	}
 	if b.logs == "" {

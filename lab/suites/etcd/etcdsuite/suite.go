@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kvorum/kvorum/test/harness/programs"
+	"github.com/kvorum/kvorum/lab/harness/programs"
 )
 
 const (
@@ -123,7 +123,7 @@ func (s *suite) link(ctx context.Context, programs map[string]func(
 
 // compile builds the test packages.
 func (s *suite) compile(ctx context.Context, b programs.Builder) error {
-	module := filepath.Join(b.Repo, "test")
+	module := filepath.Join(b.Repo, "lab")
 	// The tests expect their own version from the programs, which may be a later patch release.
 	version, err := goCommand(ctx, filepath.Join(module, "harness", "programs", "etcd"),
 		"list", "-m", "-f={{slice .Version 1}}", apiModule)
@@ -147,7 +147,7 @@ func (s *suite) compile(ctx context.Context, b programs.Builder) error {
 
 // copyFiles copies the fixtures that the tests read.
 func (s *suite) copyFiles(ctx context.Context, b programs.Builder) error {
-	module := filepath.Join(b.Repo, "test")
+	module := filepath.Join(b.Repo, "lab")
 	list, err := goCommand(ctx, module, "list", "-m", "-f={{.Version}} {{.Dir}}", testsModule)
 	if err != nil {
 		return err

@@ -1,4 +1,4 @@
-module github.com/kvorum/kvorum/test/etcd/kube
+module github.com/kvorum/kvorum/lab/suites/etcd/kube
 
 go 1.27.0
 

@@ -12,7 +12,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 var arm64Flag = flag.String("arm64", "", "kvorum `executable` for arm64, to run under qemu-aarch64")

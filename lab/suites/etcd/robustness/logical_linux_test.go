@@ -5,7 +5,7 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 const logicalName = "tenant"

@@ -17,7 +17,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/wait"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 var (
@@ -79,7 +79,7 @@ func (s scenario) check(t *testing.T, kvorum string, seed uint64) (undecided int
 	return undecided
 }
 
-// TestMutantsFail checks that the validation rejects builds with a bug from tools/mutants.
+// TestMutantsFail checks that the validation rejects builds with a bug from lab/mutants/hand.
 func TestMutantsFail(t *testing.T) {
 	if !*mutantsFlag {
 		t.Skip("SKIPPED: requires -mutants, because it builds kvorum three times")
@@ -97,9 +97,9 @@ func TestMutantsFail(t *testing.T) {
 				}
 			})
 			broken := filepath.Join(t.TempDir(), "kvorum")
-			tools := filepath.Join(harness.Builder(t).Repo, "tools")
+			tools := filepath.Join(harness.Builder(t).Repo, "lab")
 			harness.RunIn(t, tools, "env", "CGO_ENABLED=0", "go", "run",
-				"./mutants", "-C", "..", "-run", "^"+c.mutant+"$", "-build", broken)
+				"./mutants/hand", "-C", "..", "-run", "^"+c.mutant+"$", "-build", broken)
 			i := slices.IndexFunc(scenarios, func(s scenario) bool { return s.name == c.scenario })
 			s := scenarios[i]
 			s.workload.Compaction = nil // that traffic panics if the revision decreases

@@ -6,7 +6,7 @@ import (
 
 	"go.etcd.io/etcd/tests/v3/robustness/traffic"
 
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 var previousFlag = flag.String("previous", "0.8.0", "`release` from which rolling-upgrade starts")

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/verify/faultlab"
+	"github.com/kvorum/kvorum/internal/hammer/faultlab"
+	"github.com/kvorum/kvorum/lab/harness"
 	"github.com/kvorum/kvorum/replica/group"
-	"github.com/kvorum/kvorum/test/harness"
 )
 
 var must = harness.Must

@@ -22,7 +22,7 @@ import (
 	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // mixed is a cluster in which one member has been replaced.

@@ -13,5 +13,5 @@
 // The limit on pauses depends on the machine, so it is enforced only with -bounds. With -baseline,
 // TestMigrations replaces etcd with etcd, which shows the pauses of etcd's own rolling restart.
 //
-// The test with a Kubernetes API server is in kubernetes/cluster.
+// The test with a Kubernetes API server is in lab/suites/kubernetes.
 package rolling

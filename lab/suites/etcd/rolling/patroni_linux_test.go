@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 var withPatroni = flag.Bool("patroni", false, "run TestPatroni, which needs Patroni and PostgreSQL")

@@ -17,9 +17,9 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/lab/harness"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/archive/place"
-	"github.com/kvorum/kvorum/test/harness"
 )
 
 var (
@@ -47,7 +47,7 @@ func startStore(t *testing.T, dir string) (url string, server *harness.Member) {
 	if *storage == "directory" {
 		return filepath.Join(dir, "archive"), nil
 	}
-	binary, err := harness.Builder(t).Build(t.Context(), "test/harness/programs/versitygw", "versitygw",
+	binary, err := harness.Builder(t).Build(t.Context(), "lab/harness/programs/versitygw", "versitygw",
 		"github.com/versity/versitygw/cmd/versitygw")
 	must(t, err)
 	files := filepath.Join(dir, "s3")

@@ -11,8 +11,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/lab/harness"
 	"github.com/kvorum/kvorum/replica/archive"
-	"github.com/kvorum/kvorum/test/harness"
 )
 
 // lagMonitor continuously checks that the archive keeps up. Whenever the store and the archiving

@@ -23,9 +23,9 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/lab/harness"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
-	"github.com/kvorum/kvorum/test/harness"
 )
 
 var (

@@ -5,9 +5,9 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/kvorum/kvorum/lab/harness"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/archive/place"
-	"github.com/kvorum/kvorum/test/harness"
 )
 
 // TestStopOfAllMembers checks that the leader completes the archive itself. Its successor exits

@@ -15,7 +15,7 @@ func buildWithClock(t *testing.T, repo, dir string) string {
 	t.Helper()
 	added := make(map[string]string)
 	for _, name := range []string{"clock_linux_amd64.go", "clock_linux_amd64.s"} {
-		added[filepath.Join(repo, "cmd", "kvorum", name)] = filepath.Join(repo, "test/faults/failover",
+		added[filepath.Join(repo, "cmd", "kvorum", name)] = filepath.Join(repo, "lab/suites/faults/failover",
 			"testdata", "clock", name)
 	}
 	text, err := json.Marshal(map[string]any{"Replace": added})

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/verify/faultlab"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/internal/hammer/faultlab"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // badNetworks are the network conditions that a cluster must tolerate.

@@ -14,8 +14,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/kvorum/kvorum/internal/verify/faultlab"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/internal/hammer/faultlab"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 var heavyFlag = flag.Bool("heavy", false,

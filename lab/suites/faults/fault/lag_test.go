@@ -10,7 +10,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // lagFlags make members compact the Raft log early, so that a member that was down needs a

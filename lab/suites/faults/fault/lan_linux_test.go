@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/verify/faultlab"
+	"github.com/kvorum/kvorum/internal/hammer/faultlab"
 )
 
 // unusedMAC is a hardware address that no interface has.

@@ -11,11 +11,11 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/hammer/faultlab"
 	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/member/traffic"
 	"github.com/kvorum/kvorum/internal/util/wait"
-	"github.com/kvorum/kvorum/internal/verify/faultlab"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // TestLatencyCauses runs the same workload under a fault and without one. "kvorum top" must name

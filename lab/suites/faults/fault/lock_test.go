@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/api/etcd/v3lockpb"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // TestFailedLockLeavesNoKey lets a Lock time out while its write waits for a quorum. The write is

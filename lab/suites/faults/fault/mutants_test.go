@@ -11,20 +11,20 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // foundMax is the time limit for kvorum hammer to detect a violation.
 const foundMax = time.Minute
 
 // TestHammerFindsBrokenStores checks that kvorum hammer detects three faulty builds, each made with
-// one mutation from tools/mutants: one serves stale local reads, one never expires leases, and one
-// acknowledges writes before fsync and then loses power.
+// one mutation from lab/mutants/hand: one serves stale local reads, one never expires leases, and
+// one acknowledges writes before fsync and then loses power.
 func TestHammerFindsBrokenStores(t *testing.T) {
 	if testing.Short() {
 		t.Skip("SKIPPED: builds kvorum four times")
 	}
-	tools, kvorum := filepath.Join(harness.Builder(t).Repo, "tools"), harness.Program(t, "kvorum")
+	tools, kvorum := filepath.Join(harness.Builder(t).Repo, "lab"), harness.Program(t, "kvorum")
 	for _, c := range []struct {
 		mutant   string
 		flags    []string
@@ -43,7 +43,7 @@ func TestHammerFindsBrokenStores(t *testing.T) {
 				t.Skip("SKIPPED: simulating power loss requires root")
 			}
 			broken := filepath.Join(t.TempDir(), "kvorum")
-			harness.RunIn(t, tools, "go", "run", "./mutants", "-C", "..", "-run", "^"+c.mutant+"$",
+			harness.RunIn(t, tools, "go", "run", "./mutants/hand", "-C", "..", "-run", "^"+c.mutant+"$",
 				"-build", broken)
 			ctx, cancel := context.WithTimeout(t.Context(), foundMax)
 			defer cancel()

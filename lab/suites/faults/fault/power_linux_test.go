@@ -5,8 +5,8 @@ import (
 	"os"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/verify/faultlab"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/internal/hammer/faultlab"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // TestPowerCuts is TestKillCycles with disks that lose unsynced data. Each member has its own file

@@ -14,9 +14,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/hammer/faultlab"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/internal/verify/faultlab"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // The hosts of a witnessLab, after members 0 and 1.

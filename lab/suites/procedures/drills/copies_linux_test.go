@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // This file has the drills with copies of a data directory, and with a Raft log that is not where

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
-	"github.com/kvorum/kvorum/test/harness"
-	"github.com/kvorum/kvorum/test/harness/simos"
-	"github.com/kvorum/kvorum/test/harness/simrun"
+	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/harness/simos"
+	"github.com/kvorum/kvorum/lab/harness/simrun"
 )
 
 const requestTimeout = 30 * time.Second

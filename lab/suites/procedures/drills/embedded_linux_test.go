@@ -13,7 +13,7 @@ import (
 	"github.com/kvorum/kvorum"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/node/config"
-	"github.com/kvorum/kvorum/test/harness/simos"
+	"github.com/kvorum/kvorum/lab/harness/simos"
 )
 
 // runEmbedded is an application with an embedded member. It takes the flags of "kvorum serve".

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/util/wait"
-	"github.com/kvorum/kvorum/test/harness"
-	"github.com/kvorum/kvorum/test/harness/simos"
-	"github.com/kvorum/kvorum/test/harness/simrun"
+	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/harness/simos"
+	"github.com/kvorum/kvorum/lab/harness/simrun"
 )
 
 // recoveryTime is how long after the end of a fault requests and commands may still fail.

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/kvorum/kvorum/internal/member/health"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // TestFindings covers the findings that need real processes, another release or etcd. Each case

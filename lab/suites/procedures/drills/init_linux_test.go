@@ -13,7 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
 	"github.com/kvorum/kvorum/internal/util/wait"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // This file gives a secured installation the certificates and the settings of "kvorum init".

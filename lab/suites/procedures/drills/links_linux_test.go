@@ -14,8 +14,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/util/wait"
-	"github.com/kvorum/kvorum/test/harness"
-	"github.com/kvorum/kvorum/test/harness/simos"
+	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/harness/simos"
 )
 
 // linkProcedures need the simulated network, and three voters. Only a story by name runs them.

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
-const operationsDir = "../../../docs/operations"
+const operationsDir = "../../../../docs/operations"
 
 //go:embed manual.txt
 var manualText string
@@ -31,7 +31,7 @@ func TestEveryProcedureOfTheManualIsListed(t *testing.T) {
 		}
 		delete(sections, section)
 		isDrill := slices.ContainsFunc(procedures, func(p procedure) bool { return p.name == test })
-		_, err := os.Stat("../../../" + test)
+		_, err := os.Stat("../../../../" + test)
 		if err != nil && !isDrill && test != "setup" && test != "none:" {
 			t.Errorf("%s: %s is neither a drill nor a path", section, test)
 		}

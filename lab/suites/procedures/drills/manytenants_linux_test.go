@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 var tenantCount = flag.Int("tenants", 0, "number of logical clusters in TestRestoreManyTenants")

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/util/assert"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 var (

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/util/wait"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // This file has the mistakes that must cost no data. Package operator has those that may.

@@ -16,7 +16,7 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/util/wait"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // verify ends every drill.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/util/wait"
-	"github.com/kvorum/kvorum/test/harness"
-	"github.com/kvorum/kvorum/test/harness/simrun"
+	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/harness/simrun"
 )
 
 // previousRelease is the release from which rollingUpgrade starts.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // mountServiceAccount gives all members the files of a service account, in the test's private mount

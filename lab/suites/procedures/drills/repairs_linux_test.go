@@ -13,7 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/testutil/divergetest"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // corruptAlarm follows recovery/corrupt-alarm.md after one value has changed on the last voter.

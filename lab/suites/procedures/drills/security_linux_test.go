@@ -12,7 +12,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 var machineHosts = func() (all []string) {

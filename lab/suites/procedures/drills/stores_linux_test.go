@@ -16,7 +16,7 @@ import (
 	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 const (

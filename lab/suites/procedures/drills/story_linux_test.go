@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/test/harness"
-	"github.com/kvorum/kvorum/test/harness/simos"
-	"github.com/kvorum/kvorum/test/harness/simrun"
+	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/harness/simos"
+	"github.com/kvorum/kvorum/lab/harness/simrun"
 )
 
 // TestSimulatedDrills runs stories such as this one, in which a fault strikes 40 ms after the third

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/test/harness"
-	"github.com/kvorum/kvorum/test/harness/simos"
+	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/harness/simos"
 )
 
 // moveTenants follows logical-clusters.md#move-a-cluster, at first away from a failed machine.

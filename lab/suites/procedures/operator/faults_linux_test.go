@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/util/wait"
-	"github.com/kvorum/kvorum/test/harness/simrun"
+	"github.com/kvorum/kvorum/lab/harness/simrun"
 )
 
 // disturb strikes each machine with a fault while clients write. The cluster must become healthy

@@ -18,9 +18,9 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/test/harness"
-	"github.com/kvorum/kvorum/test/harness/simos"
-	"github.com/kvorum/kvorum/test/harness/simrun"
+	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/harness/simos"
+	"github.com/kvorum/kvorum/lab/harness/simrun"
 )
 
 // shareLocation is the same on every machine, as a mount point is. Each process runs in its

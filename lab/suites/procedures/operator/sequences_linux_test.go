@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/util/assert"
-	"github.com/kvorum/kvorum/test/harness"
-	"github.com/kvorum/kvorum/test/harness/simrun"
+	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/harness/simrun"
 )
 
 var (
@@ -128,7 +128,8 @@ func build(t *testing.T) (b binaries) {
 	if path := os.Getenv(hostVariable); path != "" {
 		b.hostapp, err = filepath.Abs(path)
 	} else {
-		b.hostapp, err = builder.Build(t.Context(), "test", "hostapp", "./procedures/operator/hostapp")
+		b.hostapp, err = builder.Build(t.Context(), "lab", "hostapp",
+			"./suites/procedures/operator/hostapp")
 	}
 	must(t, err)
 	return b

@@ -8,10 +8,10 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/kvorum/kvorum/test/harness"
-	"github.com/kvorum/kvorum/test/harness/simos"
-	"github.com/kvorum/kvorum/test/harness/simrun"
-	"github.com/kvorum/kvorum/test/procedures/operator/hostapp/app"
+	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/harness/simos"
+	"github.com/kvorum/kvorum/lab/harness/simrun"
+	"github.com/kvorum/kvorum/lab/suites/procedures/operator/hostapp/app"
 )
 
 // sweptStories cover package host. The drills cover the store.

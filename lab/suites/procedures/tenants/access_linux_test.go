@@ -20,7 +20,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // root is a root cluster and its operator.

@@ -18,7 +18,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // meaning is what a server flag means for a logical cluster.

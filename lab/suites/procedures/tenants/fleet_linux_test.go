@@ -19,7 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
 	"github.com/kvorum/kvorum/internal/util/level"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 var (

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/testutil/repolint"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // change is an intended difference from the previous release. Users must gain by it.

@@ -9,7 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // results has the expected result of a situation for each version that supports it.

@@ -14,12 +14,12 @@ import (
 	"github.com/kvorum/kvorum/host"
 	"github.com/kvorum/kvorum/host/hostclient"
 	"github.com/kvorum/kvorum/host/hostpb"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 var testHost = flag.Bool("host", false, "also test package host, which compiles it in each release")
 
-const counterDir = "test/procedures/upgrade/testdata/counter"
+const counterDir = "lab/suites/procedures/upgrade/testdata/counter"
 
 // TestHost upgrades a group from each supported release, and checks that the group's history is
 // protected afterward.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // TestRefusalLeavesTheReleaseWorking upgrades a member whose settings release 0.7.0 accepts and

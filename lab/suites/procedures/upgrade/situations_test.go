@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // situations are procedures of an operator that need more than a probe of a running cluster.

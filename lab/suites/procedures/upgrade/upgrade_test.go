@@ -11,7 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/util/level"
-	"github.com/kvorum/kvorum/test/harness"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // acksBetween is the number of writes each client completes between two restarts.

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Runs every compose file under Docker.
-# shellcheck source=test/deployments/hosts/inside/lib.sh
+# shellcheck source=lab/suites/deployments/hosts/inside/lib.sh
 . /mnt/lib.sh || exit
 diagnose() { docker ps --all; docker compose logs --tail 10; }
 

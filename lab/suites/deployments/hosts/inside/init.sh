@@ -1,7 +1,7 @@
 #!/bin/bash
 # Runs the manual's commands for the example cluster on three nested machines with the package. They
 # share this machine's network, so their addresses are on loopback.
-# shellcheck source=test/deployments/hosts/inside/lib.sh
+# shellcheck source=lab/suites/deployments/hosts/inside/lib.sh
 . /mnt/lib.sh || exit
 diagnose() { journalctl -n 20 && ssh 1 journalctl -u kvorum -n 20; }
 

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Runs "kubeadm init" with Kvorum as its etcd, and then the chart, under a real kubelet.
-# shellcheck source=test/deployments/hosts/inside/lib.sh
+# shellcheck source=lab/suites/deployments/hosts/inside/lib.sh
 . /mnt/lib.sh || exit
 diagnose() { journalctl -u kubelet -u coredns -n 20; tail -n 8 /var/log/pods/*/*/*.log; }
 

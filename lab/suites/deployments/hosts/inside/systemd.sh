@@ -1,6 +1,6 @@
 #!/bin/bash
 # Tests the Debian package under systemd, over three boots.
-# shellcheck source=test/deployments/hosts/inside/lib.sh
+# shellcheck source=lab/suites/deployments/hosts/inside/lib.sh
 . /mnt/lib.sh || exit
 diagnose() { journalctl -u kvorum -n 20; }
 

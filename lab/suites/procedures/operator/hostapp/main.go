@@ -4,7 +4,7 @@ import (
 	"log"
 	"os"
 
-	"github.com/kvorum/kvorum/test/procedures/operator/hostapp/app"
+	"github.com/kvorum/kvorum/lab/suites/procedures/operator/hostapp/app"
 )
 
 func main() {
