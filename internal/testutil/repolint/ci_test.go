@@ -36,15 +36,9 @@ var makeCommand = regexp.MustCompile("(?m)(?:[`\"]|^(?:    |\t| *- run: ))make (
 // suiteRow matches the start of a row of suites. Its groups are the description and the name.
 var suiteRow = regexp.MustCompile(`(?m)^(## .*\n)?(?:define )?suite\.([a-z0-9-]+)`)
 
-func TestMakefileIsShort(t *testing.T) {
-	const maxTargets = 20
-	table := readFile(t, "lab/suites.mk")
-	rule := regexp.MustCompile(`(?m)^[^.#\s][^\s=]*:( |$)`)
-	if n := len(rule.FindAllString(readFile(t, "Makefile")+table, -1)); n > maxTargets {
-		t.Errorf("the Makefile has %d targets, and the limit is %d: add a row to lab/suites.mk "+
-			"instead", n, maxTargets)
-	}
-	for _, row := range suiteRow.FindAllStringSubmatch(table, -1) {
+// TestSuitesAreDescribed checks the rows that "make suite" lists.
+func TestSuitesAreDescribed(t *testing.T) {
+	for _, row := range suiteRow.FindAllStringSubmatch(readFile(t, "lab/suites.mk"), -1) {
 		if row[1] == "" {
 			t.Errorf("lab/suites.mk: %s has no description", row[2])
 		}

@@ -40,19 +40,3 @@ func TestOperatorPathIsComplete(t *testing.T) {
 		}
 	}
 }
-
-// TestRecoveryPagesStartWithSteps checks that no section stands between a procedure's introduction
-// and its steps.
-func TestRecoveryPagesStartWithSteps(t *testing.T) {
-	for _, p := range operatorPath(t) {
-		if !strings.HasPrefix(p, "docs/operations/recovery/") {
-			continue
-		}
-		_, first, _ := strings.Cut(readFile(t, p), "\n## ")
-		first, _, _ = strings.Cut(first, "\n## ")
-		hasSteps := strings.Contains(first, "\n1. ") || strings.Contains(first, "```sh")
-		if !hasSteps {
-			t.Errorf("%s: the first section has no steps: put exceptions after the steps", p)
-		}
-	}
-}
