@@ -22,8 +22,6 @@ var emptyFlags = []string{
 	"state prefix",
 	// These discard the archive of an earlier run.
 	"up archive", "up archive-key",
-	// A list of further flags.
-	"hammer lab-flags",
 }
 
 // emptyArguments lists the commands that check empty arguments themselves, because they take a key

@@ -1,4 +1,4 @@
-package faultlab
+package faults
 
 import (
 	"cmp"
@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/hammer/runner"
 )
 
 const (
@@ -47,16 +49,8 @@ var undoActions = []string{"start", "mend", "resume", "thaw"}
 // errorFaults are the disk faults that return I/O errors.
 var errorFaults = []string{"full-disk", "sync-error"}
 
-// Errors that Act wraps if members do not become ready after a restart, although their network and
-// disk are healthy again.
-var (
-	ErrExited   = errors.New("exited again after the restart")
-	ErrNotReady = errors.New("restarted but not ready")
-	// ErrFull means that the lab ran out of disk space, which is not the members' fault.
-	ErrFull = errors.New("a lab disk is full")
-
-	errLate = errors.New("restarted, but some members were not ready")
-)
+// errLate is runner.ErrNotReady for a cluster in which other members are ready.
+var errLate = errors.New("restarted, but some members were not ready")
 
 // Can returns nil if the lab supports an action, and the reason otherwise.
 func (l *Lab) Can(action string) error {
@@ -118,7 +112,7 @@ func (l *Lab) Act(action string, members []string) (seen string, err error) {
 		seen = l.ended(hit)
 		l.crashed(hit)
 		err := l.restart(hit)
-		if errors.Is(err, ErrExited) { // the exit may be a late effect of the fault
+		if errors.Is(err, runner.ErrExited) { // the exit may be a late effect of the fault
 			err = l.restart(hit)
 		}
 		return seen, err
@@ -239,14 +233,15 @@ func (l *Lab) ready(members []int) error {
 	ended := l.ended(members)
 	for _, m := range members {
 		if full(l.dir) || l.disks != nil && l.disks[m].Full() {
-			return fmt.Errorf("%w (member %s): reduce the load or its duration; %s", ErrFull,
-				l.cluster.Members[m].Name, cmp.Or(ended, "the member is running but not ready"))
+			return fmt.Errorf("%w (member %s): reduce the load or its duration; %s",
+				runner.ErrLabFull, l.cluster.Members[m].Name,
+				cmp.Or(ended, "the member is running but not ready"))
 		}
 	}
 	if ended != "" {
-		return fmt.Errorf("%w: %s", ErrExited, ended)
+		return fmt.Errorf("%w: %s", runner.ErrExited, ended)
 	}
-	silent := ErrNotReady
+	silent := runner.ErrNotReady
 	if slices.Contains(errs, nil) {
 		silent = errLate
 	}

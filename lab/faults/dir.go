@@ -1,4 +1,4 @@
-package faultlab
+package faults
 
 import (
 	"errors"

@@ -1,4 +1,4 @@
-// Package faultlab runs a cluster of real processes for fault injection: Kvorum, or any program
+// Package faults runs a cluster of real processes for fault injection: Kvorum, or any program
 // that accepts etcd's flags. On Linux, as root, each member gets its own network namespace, whose
 // packets pass through a simulated switch, and a disk that can be made to fail. Members can also be
 // frozen with a cgroup. Clients connect through loopback proxies, which the faults do not affect.
@@ -25,4 +25,4 @@
 // Both require root. They do not use the machine's own network, so a host can be reached only by
 // dialing from within its namespace. Close removes everything. Namespaces left behind by a killed
 // process are removed by the next one.
-package faultlab
+package faults

@@ -1,4 +1,4 @@
-package faultlab
+package faults
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/hammer/runner"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 )
 
@@ -185,7 +186,7 @@ type fullDisk struct{ storage }
 func (fullDisk) Full() bool { return true }
 
 // TestAFullDiskIsNoFaultOfTheMember checks that a failed start on a full disk is reported as
-// ErrFull.
+// runner.ErrLabFull.
 func TestAFullDiskIsNoFaultOfTheMember(t *testing.T) {
 	l := startTwo(t, false)
 	defer l.Close()
@@ -196,14 +197,15 @@ func TestAFullDiskIsNoFaultOfTheMember(t *testing.T) {
 	if err := l.startMember(0); err != nil {
 		t.Fatal(err)
 	}
-	if err := l.ready([]int{0}); !errors.Is(err, ErrExited) {
+	if err := l.ready([]int{0}); !errors.Is(err, runner.ErrExited) {
 		t.Errorf("a member that exited: %v", err)
 	}
 	disks := l.disks
 	l.disks = []storage{fullDisk{}, fullDisk{}}
 	err := l.ready([]int{0})
 	l.disks = disks
-	if !errors.Is(err, ErrFull) || errors.Is(err, ErrExited) || !strings.Contains(err.Error(), "m1") {
+	if !errors.Is(err, runner.ErrLabFull) || errors.Is(err, runner.ErrExited) ||
+		!strings.Contains(err.Error(), "m1") {
 		t.Errorf("a member with a full disk: %v", err)
 	}
 }

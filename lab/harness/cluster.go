@@ -45,7 +45,7 @@ type Config struct {
 	Poll Poll
 }
 
-// Network is a set of network namespaces, such as faultlab.Hosts.
+// Network is a set of network namespaces, such as faults.Hosts.
 type Network interface {
 	Address(host int) string
 	Namespace(host int) string

@@ -29,13 +29,13 @@ func Builder(t testing.TB) programs.Builder {
 // built maps the name of a program to a function that builds it once.
 var built sync.Map
 
-// Program returns the executable of "kvorum", "etcdctl" or "etcdutl", or of etcd "3.5", "3.6" or
-// "3.7". It builds each program once in a test process.
+// Program returns the executable of "kvorum", "kvorum-lab", "etcdctl" or "etcdutl", or of etcd
+// "3.5", "3.6" or "3.7". It builds each program once in a test process.
 func Program(t testing.TB, name string) string {
 	t.Helper()
 	b := Builder(t)
 	build, known := map[string]func(context.Context) (string, error){
-		"kvorum": b.Kvorum, "etcdctl": b.Etcdctl, "etcdutl": b.Etcdutl,
+		"kvorum": b.Kvorum, "kvorum-lab": b.Lab, "etcdctl": b.Etcdctl, "etcdutl": b.Etcdutl,
 		"3.5": b.Etcd35, "3.6": b.Etcd36, "3.7": b.Etcd,
 	}[name]
 	if !known {

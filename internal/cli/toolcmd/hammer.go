@@ -32,7 +32,7 @@ See docs/reference/hammer.md for the workloads, checks and faults.`,
   kvorum hammer --clients 1,10,100,1000 --runs 3 --report sweep.html
   kvorum hammer --total 10000 --mix put --value-size 4KiB -o json
   kvorum hammer --profile kubernetes --nodes 1000,2000,5000 --duration 1m
-  kvorum hammer --lab --faults --verify --duration 1m --report report.html`,
+  kvorum hammer --faults --verify --duration 1m --report report.html`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			left := f.Arguments(args)

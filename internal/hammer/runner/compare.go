@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -35,8 +34,8 @@ type CompareFlags struct {
 func (f *CompareFlags) Add(cmd *cobra.Command) {
 	f.cmd, f.rounds = cmd, 1 // in compare, --runs sets f.pairs instead of f.rounds
 	f.AddSecurity(cmd)
-	cmd.Flags().DurationVar(&f.Timeout, "timeout", clientflags.DefaultTimeout,
-		"timeout for each request")
+	f.addTimeout(cmd.Flags())
+	f.addKeep(cmd.Flags())
 	cmd.Flags().IntVar(&f.pairs, "runs", defaultPairs, "number of runs for each of the two systems")
 	f.addLoad(cmd.Flags())
 }

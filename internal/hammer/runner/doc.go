@@ -5,9 +5,10 @@
 // rounds. A comparison alternates between two systems. Package hammer generates the load, package
 // workload issues the requests, and package checker verifies the history.
 //
-// A Plan injects process, network and disk faults into a cluster during a load, and reverts them. A
-// seed determines the type, target and time of each fault, so a run can be repeated. Plan.Run runs
-// on the caller's goroutine and reverts every fault before it returns.
+// A Plan injects faults into a cluster during a load, and reverts them. A seed determines the type,
+// target and time of each fault, so a run can be repeated. Plan.Run runs on the caller's goroutine
+// and reverts every fault before it returns. The product has only process faults. "kvorum-lab
+// hammer" adds a temporary cluster with network and disk faults through the interface Lab.
 //
 // A Gauge samples the resource usage of the members and of this process during a load, from the
 // members' /metrics endpoints and from the operating system. It samples in the background until

@@ -12,6 +12,9 @@ import (
 // ExitViolation is the exit status of a benchmark that found a consistency violation.
 const ExitViolation = 3
 
+// errInterrupted is returned if the benchmark was interrupted.
+var errInterrupted = errors.New("interrupted: the results cover only part of the run")
+
 // errInconclusive is returned if verification could not be completed.
 var errInconclusive = usage.Unavailable(
 	errors.New("verification is inconclusive: could not confirm that all " +

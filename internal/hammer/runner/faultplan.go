@@ -13,75 +13,57 @@ import (
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
-// faultKinds lists the fault types. Each fault ends with an action that undoes it.
-var faultKinds = []struct {
-	name, group  string
-	action, undo string
-	text         string // describes the effect on the member
-	leader, all  bool   // target the leader or all members instead of a random one
-}{
-	{name: "kill", group: process, action: "kill", undo: "start", text: "was killed"},
-	{name: "stop", group: process, action: "stop", undo: "start", text: "was stopped"},
-	{name: "pause", group: process, action: "pause", undo: "resume", text: "was paused"},
-	{name: "freeze", group: process, action: "freeze", undo: "thaw", text: "was frozen"},
-	{
-		name: "leader", group: process, action: "kill", undo: "start", leader: true,
-		text: "was killed while it was the leader",
-	},
-	{
-		name: "blackout", group: process, action: "kill", undo: "start", all: true,
-		text: "were killed simultaneously",
-	},
-	{
-		name: "delay", group: networkFault, undo: "mend",
-		text: "had 50 ms of network delay to its peers",
-	},
-	{
-		name: "jitter", group: networkFault, undo: "mend",
-		text: "had 0 to 100 ms of network delay to its peers",
-	},
-	{name: "loss", group: networkFault, undo: "mend", text: "had 10% packet loss"},
-	{name: "duplicate", group: networkFault, undo: "mend", text: "received duplicate packets"},
-	{name: "reorder", group: networkFault, undo: "mend", text: "received reordered packets"},
-	{name: "narrow", group: networkFault, undo: "mend", text: "had links of 1 MB/s to its peers"},
-	{name: "mute", group: networkFault, undo: "mend", text: "could not send to its peers"},
-	{name: "deaf", group: networkFault, undo: "mend", text: "could not receive from its peers"},
-	{name: "cut", group: networkFault, undo: "mend", text: "was partitioned from its peers"},
-	{name: "slow-disk", group: storage, undo: "mend", text: "had 20 ms of extra disk latency"},
-	{name: "stalled-disk", group: storage, undo: "mend", text: "had a stalled disk"},
-	{name: "full-disk", group: storage, undo: "mend", text: "had a full disk"},
-	{name: "sync-error", group: storage, undo: "mend", text: "had disk sync errors"},
-	{
-		name: "power", group: storage, undo: "start",
-		text: "lost power and all unsynced data",
-	},
-	{
-		name: Outage, group: storage, action: "power", undo: "start", all: true,
-		text: "lost power simultaneously, and all unsynced data",
-	},
+// FaultKind is a type of fault.
+type FaultKind struct {
+	// Name selects the kind in --faults, and Group selects it together with similar kinds.
+	Name, Group string
+	// Action and Undo are the actions of a FaultTarget that inject and revert the fault. The
+	// default Action is Name.
+	Action, Undo string
+	// Text describes the effect on the members.
+	Text string
+	// Leader and All target the leader or all members, instead of a random one.
+	Leader, All bool
+	// MustRecover makes it a violation if no member becomes ready afterward.
+	MustRecover bool
 }
 
-// Fault groups. A group name selects all of its kinds.
-const process, networkFault, storage = "process", "network", "disk"
+func (k FaultKind) action() string { return cmp.Or(k.Action, k.Name) }
+
+// ProcessGroup is the group of the faults that affect only a member's process.
+const ProcessGroup = "process"
+
+// ProcessFaults lists the kinds that every FaultTarget supports.
+var ProcessFaults = []FaultKind{
+	{Name: "kill", Group: ProcessGroup, Undo: "start", Text: "was killed"},
+	{Name: "stop", Group: ProcessGroup, Undo: "start", Text: "was stopped"},
+	{Name: "pause", Group: ProcessGroup, Undo: "resume", Text: "was paused"},
+	{
+		Name: "leader", Group: ProcessGroup, Action: "kill", Undo: "start", Leader: true,
+		Text: "was killed while it was the leader",
+	},
+	{
+		Name: "blackout", Group: ProcessGroup, Action: "kill", Undo: "start", All: true,
+		Text: "were killed simultaneously",
+	},
+}
 
 // AnyFault selects all kinds.
 const AnyFault = "any"
 
-// Outage is the kind that cuts the power of all members simultaneously.
-const Outage = "outage"
-
-// FaultNames returns the names of all kinds, for help text.
-func FaultNames() string {
-	var names []string
-	for _, k := range faultKinds {
-		names = append(names, k.name)
+// faultChoices describes the values of --faults, for help text and errors.
+func faultChoices(kinds []FaultKind) string {
+	var names, groups []string
+	for _, k := range kinds {
+		names, groups = append(names, k.Name), append(groups, k.Group)
 	}
-	return strings.Join(names, ", ")
+	return fmt.Sprintf("%s; a whole group (%s); or %s", strings.Join(names, ", "),
+		strings.Join(slices.Compact(groups), ", "), AnyFault)
 }
 
 // Plan specifies which faults to inject. The zero value injects none.
 type Plan struct {
-	kinds []int // indexes into kinds
+	kinds []FaultKind
 	every time.Duration
 	seed  uint64
 }
@@ -89,22 +71,21 @@ type Plan struct {
 // minInterval is the minimum interval between faults.
 const minInterval = time.Second
 
-// NewPlan returns the plan for a comma-separated list of kinds. It injects one fault per interval
-// every, and each fault lasts for at most half of the interval.
-func NewPlan(list string, every time.Duration, seed uint64) (Plan, error) {
+// NewPlan returns the plan for a comma-separated list of the known kinds. It injects one fault per
+// interval every, and each fault lasts for at most half of the interval.
+func NewPlan(known []FaultKind, list string, every time.Duration, seed uint64) (Plan, error) {
 	p := Plan{every: every, seed: seed}
 	for text := range strings.SplitSeq(list, ",") {
 		text = strings.ToLower(strings.TrimSpace(text))
 		found := false
-		for i, k := range faultKinds {
-			if text == k.name || text == k.group || text == AnyFault {
-				p.kinds, found = append(p.kinds, i), true
+		for _, k := range known {
+			if text == k.Name || text == k.Group || text == AnyFault {
+				p.kinds, found = append(p.kinds, k), true
 			}
 		}
 		if !found {
-			return p, usage.Errorf("--faults %q: expected a comma-separated list of %s; %s, %s "+
-				"or %s for a whole group; or %s", text, FaultNames(), process, networkFault,
-				storage, AnyFault)
+			return p, usage.Errorf("--faults %q: expected a comma-separated list of %s", text,
+				faultChoices(known))
 		}
 	}
 	if every < minInterval {
@@ -118,25 +99,25 @@ func (p Plan) None() bool { return len(p.kinds) == 0 }
 
 // Uses reports whether the plan includes a kind with the given FaultTarget action.
 func (p Plan) Uses(act string) bool {
-	return slices.ContainsFunc(p.kinds, func(i int) bool { return action(i) == act })
+	return slices.ContainsFunc(p.kinds, func(k FaultKind) bool { return k.action() == act })
 }
 
 // For returns the plan without the kinds that c does not support, and one note per reason. It fails
 // if no kind remains.
 func (p Plan) For(c FaultTarget) (Plan, []string, error) {
-	var fit []int
+	var fit []FaultKind
 	var reasons []string
 	without := map[string][]string{}
-	for _, i := range p.kinds {
-		err := c.Can(action(i))
+	for _, k := range p.kinds {
+		err := c.Can(k.action())
 		if err == nil {
-			fit = append(fit, i)
+			fit = append(fit, k)
 			continue
 		}
 		if without[err.Error()] == nil {
 			reasons = append(reasons, err.Error())
 		}
-		without[err.Error()] = append(without[err.Error()], faultKinds[i].name)
+		without[err.Error()] = append(without[err.Error()], k.Name)
 	}
 	var notes []string
 	for _, reason := range reasons {
@@ -149,9 +130,6 @@ func (p Plan) For(c FaultTarget) (Plan, []string, error) {
 	p.kinds = fit
 	return p, notes, nil
 }
-
-// action returns the FaultTarget action that injects a kind.
-func action(kind int) string { return cmp.Or(faultKinds[kind].action, faultKinds[kind].name) }
 
 // Fault records an injected fault.
 type Fault struct {
@@ -166,6 +144,8 @@ type Fault struct {
 	Seen string `json:"seen,omitempty"`
 	// Error describes a failure to inject or revert the fault.
 	Error string `json:"error,omitempty"`
+
+	mustRecover bool // see FaultKind
 }
 
 // String describes the fault in one line.
@@ -183,7 +163,7 @@ func (f Fault) String() string {
 type FaultTarget interface {
 	// Members returns the member names in a stable order.
 	Members() ([]string, error)
-	// FaultNames maps the given endpoints to member names.
+	// Names maps the given endpoints to member names.
 	Names(endpoints []string) map[string]string
 	// Leader returns the leader's name, or "" if it is unknown.
 	Leader(ctx context.Context) string
@@ -203,29 +183,29 @@ func (p Plan) Run(ctx context.Context, c FaultTarget) (injected []Fault, err err
 	random := rand.New(rand.NewPCG(p.seed, 1))
 	for next := time.Now(); wait.For(ctx, time.Until(next)); next = next.Add(p.every) {
 		pause, length := p.every/4+rand64(random, p.every/4), p.every/4+rand64(random, p.every/4)
-		kind, who := p.kinds[random.IntN(len(p.kinds))], random.IntN(len(members))
+		k, who := p.kinds[random.IntN(len(p.kinds))], random.IntN(len(members))
 		atLeader := random.IntN(2) == 0
 		if !wait.For(ctx, pause) {
 			return injected, nil
 		}
-		k := faultKinds[kind]
-		f := Fault{Kind: k.name, Members: members[who : who+1], Began: time.Now(), Text: k.text}
-		if k.all {
+		f := Fault{Kind: k.Name, Members: members[who : who+1], Began: time.Now(), Text: k.Text}
+		f.mustRecover = k.MustRecover
+		if k.All {
 			f.Members = members
 		}
 		// Often target the leader, because its faults affect clients most.
-		if k.leader || k.group != process && !k.all && atLeader {
+		if k.Leader || k.Group != ProcessGroup && !k.All && atLeader {
 			if leader := c.Leader(ctx); slices.Contains(members, leader) {
 				f.Members = []string{leader}
 			}
 		}
-		_, injectErr := c.Act(action(kind), f.Members)
+		_, injectErr := c.Act(k.action(), f.Members)
 		if injectErr == nil {
 			wait.For(ctx, length)
 		} else {
 			f.Error = injectErr.Error()
 		}
-		seen, err := c.Act(k.undo, f.Members)
+		seen, err := c.Act(k.Undo, f.Members)
 		f.Ended, f.Seen = time.Now(), seen
 		if err != nil {
 			err = fmt.Errorf("failed to recover %s: %w", strings.Join(f.Members, ", "), err)

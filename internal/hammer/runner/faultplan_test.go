@@ -11,6 +11,12 @@ import (
 	"time"
 )
 
+// testFaults adds kinds like those of a Lab.
+var testFaults = slices.Concat(ProcessFaults, []FaultKind{
+	{Name: "delay", Group: "network", Undo: "mend"}, {Name: "loss", Group: "network", Undo: "mend"},
+	{Name: "cut", Group: "network", Undo: "mend"}, {Name: "power", Group: "disk", Undo: "start"},
+})
+
 // fakeCluster is a FaultTarget that records the actions applied to it.
 type fakeCluster struct {
 	down      map[string]bool
@@ -47,7 +53,7 @@ func (p *fakeCluster) Act(action string, members []string) (string, error) {
 func run(t *testing.T, list string, seed uint64, c *fakeCluster) (injected []Fault) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		plan, err := NewPlan(list, 10*time.Second, seed)
+		plan, err := NewPlan(testFaults, list, 10*time.Second, seed)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -76,7 +82,7 @@ func TestPlanRevertsAllFaults(t *testing.T) {
 	if len(injected) != 360 {
 		t.Errorf("there were %d faults in an hour, want one every 10 s", len(injected))
 	}
-	if len(seen) != len(faultKinds) {
+	if len(seen) != len(testFaults) {
 		t.Errorf("only these kinds were injected: %v", seen)
 	}
 	for m, down := range first.down {
@@ -91,7 +97,7 @@ func TestPlanRevertsAllFaults(t *testing.T) {
 
 func TestFailedFaultsAreReported(t *testing.T) {
 	c := &fakeCluster{down: map[string]bool{"a": true, "b": true, "c": true}, fails: errors.New("no")}
-	plan, err := NewPlan(" Pause ", time.Second, 1)
+	plan, err := NewPlan(testFaults, " Pause ", time.Second, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,11 +111,11 @@ func TestFailedFaultsAreReported(t *testing.T) {
 		}
 	})
 	for _, bad := range []string{"", "kill,fire"} {
-		if _, err := NewPlan(bad, time.Second, 1); err == nil {
+		if _, err := NewPlan(testFaults, bad, time.Second, 1); err == nil {
 			t.Errorf("%q was accepted", bad)
 		}
 	}
-	if _, err := NewPlan("kill", time.Millisecond, 1); err == nil {
+	if _, err := NewPlan(testFaults, "kill", time.Millisecond, 1); err == nil {
 		t.Error("an interval of 1ms was accepted")
 	}
 }
@@ -117,13 +123,13 @@ func TestFailedFaultsAreReported(t *testing.T) {
 // TestUnsupportedFaultsAreSkipped checks that unsupported faults are dropped and reported with a
 // reason.
 func TestUnsupportedFaultsAreSkipped(t *testing.T) {
-	plan, err := NewPlan("kill,network", time.Second, 1)
+	plan, err := NewPlan(testFaults, "kill,network", time.Second, 1)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := &fakeCluster{supported: []string{"kill", "cut"}}
 	fit, notes, err := plan.For(c)
-	want := []string{"delay, jitter, loss, duplicate, reorder, narrow, mute, deaf: no root"}
+	want := []string{"delay, loss: no root"}
 	if err != nil || !slices.Equal(notes, want) || !fit.Uses("kill") || !fit.Uses("cut") ||
 		fit.Uses("delay") {
 		t.Errorf("%+v, %q, %v", fit, notes, err)
@@ -137,7 +143,7 @@ func TestUnsupportedFaultsAreSkipped(t *testing.T) {
 // TestInjectionErrorTakesPrecedence checks that a failed injection is reported instead of the
 // failed recovery that it caused.
 func TestInjectionErrorTakesPrecedence(t *testing.T) {
-	plan, err := NewPlan("power", time.Second, 1)
+	plan, err := NewPlan(testFaults, "power", time.Second, 1)
 	if err != nil {
 		t.Fatal(err)
 	}

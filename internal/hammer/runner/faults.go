@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -15,7 +13,6 @@ import (
 
 	"github.com/kvorum/kvorum/hammer"
 	"github.com/kvorum/kvorum/internal/hammer/checker"
-	"github.com/kvorum/kvorum/internal/hammer/faultlab"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/devcluster"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -29,50 +26,26 @@ type faultFlags struct {
 	kinds string
 	every time.Duration
 	dir   string
-	// lab is the server executable of the temporary cluster that --lab starts: a path, ownProgram,
-	// or "" without --lab. labSize is the number of members, and labFlags are their flags.
-	lab, labFlags string
-	labSize       int
+	known []FaultKind
 }
 
-// ownProgram selects the running executable.
-const ownProgram = "kvorum"
-
-func (f *faultFlags) add(flags *pflag.FlagSet) {
+func (f *faultFlags) add(flags *pflag.FlagSet, known []FaultKind, cluster string) {
+	f.known = known
 	flags.StringVar(&f.kinds, "faults", "",
-		"faults to inject into the kvorum up cluster in --dir or the --lab cluster, "+
-			"comma-separated: "+FaultNames()+
-			"; process, network or disk for a whole group; or any (the default if no value is "+
-			"given)")
+		"faults to inject into "+cluster+", comma-separated: "+faultChoices(known)+
+			" (the default if no value is given)")
 	flags.Lookup("faults").NoOptDefVal = AnyFault
 	flags.DurationVar(&f.every, "fault-every", defaultFaultEvery, "interval between injected faults")
-	flags.StringVar(&f.dir, "dir", devcluster.DefaultDir,
-		"directory of the kvorum up cluster that --faults acts on")
-	flags.StringVar(&f.lab, "lab", "",
-		"start a temporary cluster that supports network and disk faults (those require "+
-			"Linux and root); --lab=PATH runs another kvorum or etcd binary")
-	flags.Lookup("lab").NoOptDefVal = ownProgram
-	flags.IntVar(&f.labSize, "lab-size", defaultLabSize, "number of members in the --lab cluster")
-	flags.StringVar(&f.labFlags, "lab-flags", "",
-		`space-separated flags for the members of the --lab cluster, such as --lab-flags="--snapshot-count=1000"`)
 }
 
-// defaultLabSize is the default of --lab-size.
-const defaultLabSize = 3
-
-// Arguments consumes the positional arguments that are really flag values, and returns the rest.
-// The values of --faults and --lab are optional, so "--faults kill" and "--lab ./etcd" are parsed
-// as a flag followed by an argument.
+// Arguments consumes a positional argument that is really the value of --faults, and returns the
+// rest. That value is optional, so "--faults kill" is parsed as a flag followed by an argument.
 func (f *Flags) Arguments(args []string) (left []string) {
 	for _, arg := range args {
-		_, noFaults := NewPlan(arg, time.Minute, 0)
-		_, noProgram := exec.LookPath(arg)
-		switch {
-		case f.faults.kinds == AnyFault && noFaults == nil:
+		_, err := NewPlan(f.faults.known, arg, time.Minute, 0)
+		if f.faults.kinds == AnyFault && err == nil {
 			f.faults.kinds = arg
-		case f.faults.lab == ownProgram && (noProgram == nil || filepath.Base(arg) != arg):
-			f.faults.lab = arg
-		default:
+		} else {
 			left = append(left, arg)
 		}
 	}
@@ -96,7 +69,7 @@ func (f *faultFlags) plan(seed uint64) (Plan, error) {
 	if f.kinds == "" {
 		return Plan{}, nil
 	}
-	return NewPlan(f.kinds, f.every, seed)
+	return NewPlan(f.known, f.kinds, f.every, seed)
 }
 
 // endpoints returns the endpoints to load. With --faults and without --endpoints, these are the
@@ -125,7 +98,7 @@ func (s target) faultTarget() FaultTarget {
 		return err == nil && m.Leader
 	}
 	if s.lab != nil {
-		return labCluster{s.lab, leads}
+		return labTarget{s.lab, leads}
 	}
 	return UpCluster{Dir: s.flags.faults.dir, Leads: leads}
 }
@@ -172,8 +145,8 @@ func (r *Run) recoveryFailures(at func(time.Time) time.Duration) []checker.Recov
 		return nil
 	}
 	last := r.Faults[len(r.Faults)-1]
-	if !errors.Is(r.recoveryErr, faultlab.ErrExited) &&
-		!(errors.Is(r.recoveryErr, faultlab.ErrNotReady) && last.Kind == Outage) {
+	if !errors.Is(r.recoveryErr, ErrExited) &&
+		!(errors.Is(r.recoveryErr, ErrNotReady) && last.mustRecover) {
 		return nil
 	}
 	return []checker.RecoveryFailure{{

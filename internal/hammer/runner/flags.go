@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/hammer"
 	"github.com/kvorum/kvorum/internal/hammer/workload"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
+	"github.com/kvorum/kvorum/internal/ops/devcluster"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
@@ -39,17 +40,42 @@ type Flags struct {
 	report                      string
 	output                      string
 	cmd                         *cobra.Command
+	lab                         Lab // nil in "kvorum hammer"
 }
 
-// Add registers the flags, including the connection flags.
+// Add registers the flags for a running cluster, including the connection flags.
 func (f *Flags) Add(cmd *cobra.Command) {
-	f.cmd = cmd
 	f.Flags.Add(cmd)
+	f.addBenchmark(cmd)
+	f.faults.add(cmd.Flags(), ProcessFaults, "the kvorum up cluster in --dir")
+	cmd.Flags().StringVar(&f.faults.dir, "dir", devcluster.DefaultDir,
+		"directory of the kvorum up cluster that --faults acts on")
+	f.addKeep(cmd.Flags())
+	f.profile.add(cmd.Flags(), 0)
+}
+
+// AddForLab registers the flags for a cluster that Run starts in the lab.
+func (f *Flags) AddForLab(cmd *cobra.Command, lab Lab) {
+	f.lab = lab
+	f.addTimeout(cmd.Flags())
+	f.addBenchmark(cmd)
+	f.faults.add(cmd.Flags(), lab.Faults(), "the cluster")
+	f.profile.add(cmd.Flags(), labCompactEvery)
+}
+
+func (f *Flags) addBenchmark(cmd *cobra.Command) {
+	f.cmd = cmd
 	f.addLoad(cmd.Flags())
 	cmd.Flags().IntVar(&f.rounds, "runs", 1,
 		"number of runs per workload; with several runs, the median and the range are reported")
-	f.faults.add(cmd.Flags())
-	f.profile.add(cmd.Flags())
+}
+
+func (f *Flags) addTimeout(flags *pflag.FlagSet) {
+	flags.DurationVar(&f.Timeout, "timeout", clientflags.DefaultTimeout, "timeout for each request")
+}
+
+func (f *Flags) addKeep(flags *pflag.FlagSet) {
+	flags.BoolVar(&f.keep, "keep", false, "keep the run's keys instead of deleting them at the end")
 }
 
 func (f *Flags) addLoad(flags *pflag.FlagSet) {
@@ -80,7 +106,6 @@ func (f *Flags) addLoad(flags *pflag.FlagSet) {
 	flags.IntVar(&f.connections, "connections", 0,
 		"number of connections that the clients share, spread over the endpoints (0: automatic)")
 	flags.Uint64Var(&f.work.Seed, "seed", 0, "seed that determines each client's requests (0: random)")
-	flags.BoolVar(&f.keep, "keep", false, "keep the run's keys instead of deleting them at the end")
 	flags.BoolVar(&f.work.Verify, "verify", false,
 		"record every response, check the history for consistency violations, and exit with "+
 			"status 3 if one is found")

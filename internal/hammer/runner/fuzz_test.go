@@ -22,8 +22,8 @@ func FuzzFlags(f *testing.F) {
 		if err == nil && (len(steps) != strings.Count(text, ",")+1 || len(steps) > maxSteps) {
 			t.Errorf("%q has %d runs", text, len(steps))
 		}
-		_, once := NewPlan(text, time.Hour, 1)
-		_, twice := NewPlan(text+","+text, time.Hour, 1)
+		_, once := NewPlan(testFaults, text, time.Hour, 1)
+		_, twice := NewPlan(testFaults, text+","+text, time.Hour, 1)
 		if (once == nil) != (twice == nil) {
 			t.Errorf("%q: %v, but if repeated: %v", text, once, twice)
 		}

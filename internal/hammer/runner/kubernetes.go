@@ -29,7 +29,7 @@ const (
 	kubernetesClients = 200 * kubeload.APIServers
 	// minCompactEvery is the minimum of --compact-every.
 	minCompactEvery = time.Second
-	// labCompactEvery is the default of --compact-every with --lab.
+	// labCompactEvery is the default of --compact-every in a lab.
 	labCompactEvery = 4 * time.Second
 )
 
@@ -43,7 +43,7 @@ type profileFlags struct {
 	unthrottled  bool
 }
 
-func (p *profileFlags) add(flags *pflag.FlagSet) {
+func (p *profileFlags) add(flags *pflag.FlagSet, compactEvery time.Duration) {
 	flags.StringVar(&p.name, "profile", "",
 		`run a predefined workload instead of --mix: "kubernetes" simulates three API servers`)
 	flags.StringVar(&p.nodes, "nodes", "1000",
@@ -54,9 +54,9 @@ func (p *profileFlags) add(flags *pflag.FlagSet) {
 		"size of every Kubernetes pod in bytes (default: between 4000 and 15000)")
 	flags.StringSliceVar(&p.lists, "lists", []string{kubeload.ListRange},
 		"comma-separated ways to list pods, used in turn: range, stream (RangeStream) or keys")
-	flags.DurationVar(&p.compactEvery, "compact-every", 0,
+	flags.DurationVar(&p.compactEvery, "compact-every", compactEvery,
 		"compact at this interval, as kube-apiserver does every 5m; this discards the history of "+
-			"ALL keys in the cluster (default: never, or "+labCompactEvery.String()+" with --lab)")
+			"ALL keys in the cluster (0: never)")
 	flags.BoolVar(&p.unthrottled, "unthrottled", false,
 		"send the Kubernetes requests as fast as the cluster responds, to measure its maximum "+
 			"throughput")
@@ -132,15 +132,11 @@ func (f *Flags) kubernetesSteps(steps []step) ([]step, error) {
 
 // kubernetesConfig returns the workload of the profile.
 func (f *Flags) kubernetesConfig(first step) kubeload.Config {
-	cfg := kubeload.Config{
+	return kubeload.Config{
 		Prefix: first.work.Prefix, PodsPerNode: f.profile.podsPerNode, Seed: first.work.Seed,
 		CompactEvery: f.profile.compactEvery, Timeout: f.Timeout,
 		PodBytes: f.profile.podBytes, Lists: f.profile.lists,
 	}
-	if f.faults.lab != "" && !f.cmd.Flags().Changed("compact-every") {
-		cfg.CompactEvery = labCompactEvery
-	}
-	return cfg
 }
 
 // runKubernetes runs the steps on one growing set of objects, until a size is not sustained.

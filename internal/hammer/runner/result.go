@@ -25,7 +25,7 @@ type Result struct {
 	Command string   `json:"command"`
 	Machine Machine  `json:"machine"`
 	Members []Member `json:"members"`
-	// Lab is the executable and flags of the --lab members, or "" without --lab.
+	// Lab is the executable and flags of the members that a Lab has started.
 	Lab  string `json:"lab,omitempty"`
 	Runs []*Run `json:"runs"`
 	// Spread has one item per workload if --runs repeated the workloads.
@@ -105,7 +105,7 @@ type Run struct {
 	Verdict *checker.Verdict `json:"verdict,omitempty"`
 
 	recoveryErr error // members did not recover from a fault
-	exitErr     error // members of --lab exited unexpectedly
+	exitErr     error // members of a lab exited unexpectedly
 	cleanupErr  error // the run's keys could not be deleted
 	lastErr     error // of the last request that failed
 }

@@ -14,7 +14,6 @@ import (
 
 	"github.com/kvorum/kvorum/hammer"
 	"github.com/kvorum/kvorum/internal/hammer/checker"
-	"github.com/kvorum/kvorum/internal/hammer/faultlab"
 	"github.com/kvorum/kvorum/internal/hammer/workload"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -25,7 +24,7 @@ type target struct {
 	endpoints []string
 	flags     *Flags
 	progress  *terminal.Progress
-	lab       *faultlab.Lab     // the --lab cluster, or nil
+	lab       LabCluster        // nil without a Lab
 	names     map[string]string // member names by endpoint
 	name      string            // prefix of the progress line if there are several runs
 	before    *space            // database size before the first run
@@ -185,7 +184,7 @@ func (r *Run) verify(ctx context.Context, store *workload.Store) {
 	}
 	r.Verdict = checker.Check(history)
 	switch {
-	case errors.Is(r.recoveryErr, faultlab.ErrFull):
+	case errors.Is(r.recoveryErr, ErrLabFull):
 		r.Verdict.Inconclusive = r.recoveryErr.Error()
 	case errors.Is(unfinished, workload.ErrUnresponsive):
 		r.Verdict.Inconclusive = unfinished.Error()
@@ -245,14 +244,14 @@ func (f *Flags) Run(ctx context.Context, version string, out, errOut io.Writer) 
 	progress := terminal.NewProgress(errOut)
 	defer progress.End()
 	s := target{flags: f, progress: progress, before: &space{}}
-	if f.faults.lab != "" {
+	if f.lab == nil {
+		s.endpoints = f.endpoints()
+	} else {
 		progress.Show("starting a cluster")
-	}
-	if s.lab, err = f.startLab(ctx, steps[0].work.Seed, steps[0].faults, errOut); err != nil {
-		return err
-	}
-	if s.endpoints = f.endpoints(); s.lab != nil {
-		s.endpoints = labCluster{Lab: s.lab}.Endpoints()
+		if s.lab, err = f.lab.Start(ctx, steps[0].work.Seed, steps[0].faults, errOut); err != nil {
+			return err
+		}
+		s.endpoints = s.lab.Endpoints()
 	}
 	res, err := s.runAll(ctx, steps, version, errOut)
 	progress.End()
@@ -263,7 +262,10 @@ func (f *Flags) Run(ctx context.Context, version string, out, errOut io.Writer) 
 		err = res.report(out, errOut, f.output, page)
 	}
 	s.reportGrowth(ctx, errOut)
-	return errors.Join(err, stopLab(s.lab, res.shouldKeepLogs(ctx, err), errOut))
+	if s.lab != nil {
+		err = errors.Join(err, s.lab.Stop(res.shouldKeepLogs(ctx, err), errOut))
+	}
+	return err
 }
 
 // runAll runs the steps until all are done or one is interrupted.
@@ -293,7 +295,7 @@ func (s target) runAll(
 		return nil, err
 	}
 	if s.lab != nil {
-		res.Lab = strings.TrimSpace(s.flags.faults.lab + " " + s.flags.faults.labFlags)
+		res.Lab = s.lab.String()
 	}
 	s.names = namesOf(res.Members)
 	if s.lab == nil && s.flags.isUnnamed() {

@@ -505,12 +505,10 @@ func TestInvalidFlags(t *testing.T) {
 		"--connections -1":      "--connections",
 		"--clients 1,2,3,4,5,6,7,8,9,10,11 --rate 1,2,3,4,5,6,7,8,9,10": "limited to 100 runs",
 		"--report /no/such/directory/report.html":                       "--report",
-		"--lab":             "cannot be combined with --endpoints",
-		"--lab-size 5":      "require --lab",
-		"--lab-flags --x=1": "require --lab",
-		"--dir other":       "--dir requires --faults",
-		"--fault-every 5s":  "--fault-every requires --faults",
-		"--timeout 0s":      "must be a positive duration",
+		"--faults=kill,network":                                         "a whole group (process); or any",
+		"--dir other":                                                   "--dir requires --faults",
+		"--fault-every 5s":                                              "--fault-every requires --faults",
+		"--timeout 0s":                                                  "must be a positive duration",
 	} {
 		if out, err := try(t, append(strings.Fields(args),
 			"--endpoints", own)...); !errors.As(err, new(*usage.Error)) ||
@@ -527,18 +525,12 @@ func TestInvalidFlags(t *testing.T) {
 // argument, and that the reproduction command contains it once.
 func TestOptionalFlagValues(t *testing.T) {
 	for line, want := range map[string]string{
-		"--faults kill":              "--faults=kill",
-		"--faults kill,network":      "--faults=kill,network",
-		"--faults":                   "--faults=any",
-		"--faults=cut kill":          "--faults=cut, left kill",
-		"--faults fire":              "--faults=any, left fire",
-		"--lab":                      "--lab=kvorum",
-		"--lab ./etcd":               "--lab=./etcd",
-		"--lab fire":                 "--lab=kvorum, left fire",
-		"--lab=a ./etcd":             "--lab=a, left ./etcd",
-		"--lab ./etcd --faults kill": "--faults=kill --lab=./etcd",
-		"--faults kill --lab ./etcd": "--faults=kill --lab=./etcd",
-		"./etcd":                     ", left ./etcd",
+		"--faults kill":       "--faults=kill",
+		"--faults kill,pause": "--faults=kill,pause",
+		"--faults":            "--faults=any",
+		"--faults=stop kill":  "--faults=stop, left kill",
+		"--faults fire":       "--faults=any, left fire",
+		"./etcd":              ", left ./etcd",
 	} {
 		f := &Flags{}
 		cmd := &cobra.Command{Use: "hammer"}

@@ -2,7 +2,6 @@ package runner
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 
@@ -21,8 +20,8 @@ type UpCluster struct {
 func (u UpCluster) Check(endpoints []string) error {
 	resp, err := devcluster.Send(u.Dir, devcluster.Request{Action: "status"})
 	if err != nil {
-		return usage.Errorf("--faults requires a kvorum up cluster, but %w; alternatively, add "+
-			"--lab to start a temporary cluster for this run", err)
+		return usage.Errorf("--faults requires a kvorum up cluster, but %w; alternatively, "+
+			"\"kvorum-lab hammer\" starts a temporary cluster", err)
 	}
 	for _, n := range resp.Nodes {
 		if undo := map[string]string{"paused": "resume", "stopped": "start"}[n.State]; undo != "" {
@@ -87,20 +86,8 @@ func (u UpCluster) Leader(ctx context.Context) string {
 	return ""
 }
 
-// errShared explains why a kvorum up cluster does not support network and disk faults.
-var errShared = errors.New("the members of a kvorum up cluster share this machine's network and " +
-	"disk; use --lab to give each member its own")
-
-// Can implements FaultTarget.
-func (u UpCluster) Can(action string) error {
-	if slices.Contains([]string{"kill", "stop", "pause"}, action) {
-		return nil
-	}
-	if action == "freeze" {
-		return errors.New("freeze requires --lab; use pause to suspend these members with a signal")
-	}
-	return errShared
-}
+// Can implements FaultTarget. The flags select only ProcessFaults for this target.
+func (u UpCluster) Can(string) error { return nil }
 
 // Act implements FaultTarget.
 func (u UpCluster) Act(action string, members []string) (string, error) {

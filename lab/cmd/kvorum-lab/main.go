@@ -21,7 +21,7 @@ func main() {
 // run executes one command line and returns the exit status.
 func run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer) int {
 	root := &cobra.Command{Use: "kvorum-lab", SilenceErrors: true, SilenceUsage: true}
-	root.AddCommand(newSimCommand())
+	root.AddCommand(newSimCommand(), newHammerCommand())
 	root.SetArgs(args)
 	root.SetIn(in)
 	root.SetOut(out)

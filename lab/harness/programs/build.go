@@ -15,6 +15,7 @@ import (
 // Environment variables that name an existing executable to use instead of building one.
 const (
 	KvorumVariable  = "KVORUM_BIN"
+	LabVariable     = "KVORUM_LAB_BIN"
 	EtcdVariable    = "ETCD_BIN"
 	Etcd35Variable  = "ETCD35_BIN"
 	Etcd36Variable  = "ETCD36_BIN"
@@ -69,6 +70,11 @@ func FindRepo() (string, error) {
 // Kvorum builds kvorum from this repository, or returns the executable in KVORUM_BIN.
 func (b Builder) Kvorum(ctx context.Context) (string, error) {
 	return b.build(ctx, KvorumVariable, ".", "kvorum", kvorumPackage)
+}
+
+// Lab builds kvorum-lab from this repository, or returns the executable in KVORUM_LAB_BIN.
+func (b Builder) Lab(ctx context.Context) (string, error) {
+	return b.build(ctx, LabVariable, "lab", "kvorum-lab", "./cmd/kvorum-lab")
 }
 
 // Etcd builds the etcd server that lab/harness/programs/etcd/go.mod pins, with its published

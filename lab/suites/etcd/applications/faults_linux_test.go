@@ -11,7 +11,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kvorum/kvorum/internal/hammer/faultlab"
+	"github.com/kvorum/kvorum/lab/faults"
 	"github.com/kvorum/kvorum/lab/harness"
 )
 
@@ -23,7 +23,7 @@ type fault struct {
 }
 
 // A client prefers one member, so most faults hit each member in turn. The restore must be last.
-var faults = []fault{
+var allFaults = []fault{
 	{name: "migration", inject: (*lab).migrate, needsMigration: true},
 	{name: "leader kill", inject: (*lab).killLeader},
 	{name: "rolling restart", inject: (*lab).restartEach},
@@ -93,7 +93,7 @@ func (l *lab) migrate() {
 }
 
 // setPeerLinks sets the faults between one member and the others. Clients still reach all of them.
-func (l *lab) setPeerLinks(member int, f faultlab.LinkFaults) {
+func (l *lab) setPeerLinks(member int, f faults.LinkFaults) {
 	for peer := range members {
 		if peer != member {
 			l.network.SetLink(member, peer, f)
@@ -104,9 +104,9 @@ func (l *lab) setPeerLinks(member int, f faultlab.LinkFaults) {
 
 func (l *lab) partitionEach() {
 	for i := range l.Members {
-		l.setPeerLinks(i, faultlab.LinkFaults{Loss: 1})
+		l.setPeerLinks(i, faults.LinkFaults{Loss: 1})
 		l.hold(isolationTime)
-		l.setPeerLinks(i, faultlab.LinkFaults{})
+		l.setPeerLinks(i, faults.LinkFaults{})
 		l.AwaitServing(l.Members...)
 	}
 }
@@ -115,10 +115,10 @@ func (l *lab) partitionEach() {
 func (l *lab) startEachIsolated() {
 	for i, m := range l.Members {
 		l.Kill(m)
-		l.setPeerLinks(i, faultlab.LinkFaults{Loss: 1})
+		l.setPeerLinks(i, faults.LinkFaults{Loss: 1})
 		harness.Must(l.T, m.Start())
 		l.hold(isolationTime)
-		l.setPeerLinks(i, faultlab.LinkFaults{})
+		l.setPeerLinks(i, faults.LinkFaults{})
 		l.AwaitServing(l.Members...)
 	}
 }

@@ -12,8 +12,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
-	"github.com/kvorum/kvorum/internal/hammer/faultlab"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
+	"github.com/kvorum/kvorum/lab/faults"
 	"github.com/kvorum/kvorum/lab/harness"
 )
 
@@ -53,14 +53,14 @@ type lab struct {
 	*harness.Cluster
 	setup   setup
 	server  string
-	network *faultlab.Switch
+	network *faults.Switch
 	// admin is connected to all members, as root.
 	admin   *clientv3.Client
 	workers []*worker
 }
 
 func startLab(t *testing.T, s setup, server string) *lab {
-	network, err := faultlab.NewSwitch(members+1, 1)
+	network, err := faults.NewSwitch(members+1, 1)
 	harness.Must(t, err)
 	t.Cleanup(network.Close)
 	l := &lab{setup: s, server: server, network: network}

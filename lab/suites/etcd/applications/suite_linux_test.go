@@ -123,7 +123,7 @@ func exercise(l *lab, selected []application, all *results) {
 			l.T.Errorf("%s does not start: %v", w.name, err)
 		}
 	}
-	chosen := matching(l.T, *faultsFlag, faults, func(f fault) string { return f.name })
+	chosen := matching(l.T, *faultsFlag, allFaults, func(f fault) string { return f.name })
 	for round, f := range chosen {
 		if f.needsMigration && l.setup.migrateFrom == "" {
 			continue

@@ -39,7 +39,7 @@ func (r *results) table() string {
 func (r *results) summary(at cell) string {
 	var jobs, failed int
 	var incidents []string
-	for _, f := range faults {
+	for _, f := range allFaults {
 		at.fault = f.name
 		o := r.outcomes[at]
 		if o.broken != nil {

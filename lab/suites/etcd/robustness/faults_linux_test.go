@@ -13,10 +13,10 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kvorum/kvorum/internal/hammer/faultlab"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/lab/faults"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -109,7 +109,7 @@ func partition(selected selector) fault {
 		r.isolate(members)
 		wait.For(r.Ctx, outageTime)
 		r.awaitWritesWithout(members, phaseWrites)
-		r.links.Set(faultlab.LinkFaults{})
+		r.links.Set(faults.LinkFaults{})
 	}
 }
 
@@ -118,8 +118,8 @@ func (r *run) isolate(members []*member) {
 	for _, m := range members {
 		for _, other := range r.Others(members...) {
 			a, b := slices.Index(r.Members, m), slices.Index(r.Members, other)
-			r.links.SetLink(a, b, faultlab.LinkFaults{Loss: 1})
-			r.links.SetLink(b, a, faultlab.LinkFaults{Loss: 1})
+			r.links.SetLink(a, b, faults.LinkFaults{Loss: 1})
+			r.links.SetLink(b, a, faults.LinkFaults{Loss: 1})
 		}
 	}
 }
@@ -132,7 +132,7 @@ func partitionUntilSnapshot(times int) fault {
 			r.isolate(members)
 			r.awaitWritesWithout(members, phaseWrites)
 			r.truncateLogs(r.Others(members...))
-			r.links.Set(faultlab.LinkFaults{})
+			r.links.Set(faults.LinkFaults{})
 			r.AwaitServing(members...)
 		}
 	}

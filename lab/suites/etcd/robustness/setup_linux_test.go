@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/hammer/faultlab"
+	"github.com/kvorum/kvorum/lab/faults"
 	"github.com/kvorum/kvorum/lab/harness"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -43,8 +43,8 @@ type run struct {
 	setup
 	rng      *rand.Rand
 	kvorum   string
-	links    *faultlab.Switch
-	disks    map[*member]*faultlab.Volume
+	links    *faults.Switch
+	disks    map[*member]*faults.Volume
 	recorder *recorder
 	// voters is the initial membership.
 	voters []group.MemberID
@@ -54,7 +54,7 @@ type run struct {
 type member = harness.Member
 
 func (s setup) start(t *testing.T, kvorum string) *run {
-	r := &run{setup: s, kvorum: kvorum, disks: map[*member]*faultlab.Volume{}}
+	r := &run{setup: s, kvorum: kvorum, disks: map[*member]*faults.Volume{}}
 	cfg := harness.Config{
 		Size: s.size, Program: []string{kvorum, "serve"}, SeparateHosts: s.logical,
 		Flags: slices.Concat(commonFlags, s.flags), Args: r.args,

@@ -8,6 +8,8 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/kvorum/kvorum/replica/archive"
 )
 
 // deadMount is a file system in which every lookup fails.
@@ -33,14 +35,14 @@ func TestUnavailableDisk(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	if _, err := OpenDirectory(filepath.Join(dir, "archive"), false); err == nil {
+	if _, err := archive.OpenDirectory(filepath.Join(dir, "archive"), false); err == nil {
 		t.Error("a reader opened the unavailable directory")
 	}
-	d, err := OpenDirectory(filepath.Join(dir, "archive"), true)
+	d, err := archive.OpenDirectory(filepath.Join(dir, "archive"), true)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Load(t.Context(), d); err == nil {
+	if _, err := archive.Load(t.Context(), d); err == nil {
 		t.Error("Load succeeded on the unavailable directory")
 	}
 }

@@ -5,12 +5,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/hammer/faultlab"
+	"github.com/kvorum/kvorum/lab/faults"
 	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // badNetworks are the network conditions that a cluster must tolerate.
-var badNetworks = []faultlab.LinkFaults{
+var badNetworks = []faults.LinkFaults{
 	{
 		DelayLeast: 5 * time.Millisecond, DelayMost: 15 * time.Millisecond, Loss: 0.01,
 		Duplicate: 0.01,
@@ -55,7 +55,7 @@ func TestBadNetwork(t *testing.T) {
 // writeUnderFaults waits for each member to acknowledge writes under the faults f, then clears the
 // faults and verifies the data.
 func (b *trial) writeUnderFaults(
-	t *testing.T, w *faultlab.Switch, f faultlab.LinkFaults, writes int64, figures *table,
+	t *testing.T, w *faults.Switch, f faults.LinkFaults, writes int64, figures *table,
 ) error {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*phaseMax)
 	defer cancel()
@@ -73,7 +73,7 @@ func (b *trial) writeUnderFaults(
 		return err
 	}
 	took := time.Since(began)
-	w.Set(faultlab.LinkFaults{})
+	w.Set(faults.LinkFaults{})
 	_, after, err := b.agreedLeader(ctx)
 	if err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/kvorum/kvorum/internal/hammer/faultlab"
+	"github.com/kvorum/kvorum/lab/faults"
 	"github.com/kvorum/kvorum/lab/harness"
 )
 
@@ -31,8 +31,8 @@ func requireHeavy(t *testing.T) {
 // congestion slows down the links and disks of a cluster.
 type congestion struct {
 	*trial
-	network          *faultlab.Switch
-	disks            []*faultlab.Disk
+	network          *faults.Switch
+	disks            []*faults.Disk
 	leader, follower int
 	term             uint64
 }
@@ -61,9 +61,9 @@ func (c *congestion) start() {
 }
 
 func (c *congestion) heal() {
-	c.network.Set(faultlab.LinkFaults{})
+	c.network.Set(faults.LinkFaults{})
 	for _, d := range c.disks {
-		d.Set(faultlab.DiskFaults{})
+		d.Set(faults.DiskFaults{})
 	}
 }
 
@@ -96,8 +96,8 @@ func TestManyLeases(t *testing.T) {
 	for _, syncTime := range []time.Duration{0, 200 * time.Millisecond} {
 		t.Run(fmt.Sprintf("round trip %v, syncs %v", 2*oneWay, syncTime), func(t *testing.T) {
 			c := startCongestion(t)
-			c.network.Set(faultlab.LinkFaults{DelayLeast: oneWay, DelayMost: oneWay})
-			c.disks[c.leader].Set(faultlab.DiskFaults{SlowSync: syncTime})
+			c.network.Set(faults.LinkFaults{DelayLeast: oneWay, DelayMost: oneWay})
+			c.disks[c.leader].Set(faults.DiskFaults{SlowSync: syncTime})
 			var lost atomic.Int64
 			for _, m := range []int{c.leader, c.follower} {
 				client := clientv3.NewCtxClient(t.Context(), clientv3.WithZapLogger(zap.NewNop()))
@@ -149,11 +149,11 @@ func TestRetriesDoNotAmplify(t *testing.T) {
 	const values, valueBytes = 60, 100_000
 	for name, slowDown := range map[string]func(*congestion){
 		"narrow link": func(c *congestion) {
-			c.network.SetLink(c.follower, c.leader, faultlab.LinkFaults{BytesPerSecond: 2e6})
-			c.network.SetLink(c.leader, c.follower, faultlab.LinkFaults{BytesPerSecond: 2e6})
+			c.network.SetLink(c.follower, c.leader, faults.LinkFaults{BytesPerSecond: 2e6})
+			c.network.SetLink(c.leader, c.follower, faults.LinkFaults{BytesPerSecond: 2e6})
 		},
 		"stalled disk": func(c *congestion) {
-			c.disks[c.follower].Set(faultlab.DiskFaults{Stalled: true})
+			c.disks[c.follower].Set(faults.DiskFaults{Stalled: true})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

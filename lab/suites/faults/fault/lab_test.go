@@ -22,24 +22,24 @@ var (
 // faultsInLab is the number of faults per run, and rateInLab is the number of requests per second.
 const faultsInLab, rateInLab = 5, "300"
 
-// TestFaultLab runs kvorum hammer, which starts its own cluster, injects the process, network and
-// disk faults that this machine supports, and verifies the client history. Without -short it also
-// runs against etcd, whose violations do not fail the test. Recovery time depends on the machine,
-// so slow recovery fails the test only with -bounds.
+// TestFaultLab runs kvorum-lab hammer, which starts its own cluster, injects the process, network
+// and disk faults that this machine supports, and verifies the client history. Without -short it
+// also runs against etcd, whose violations do not fail the test. Recovery time depends on the
+// machine, so slow recovery fails the test only with -bounds.
 func TestFaultLab(t *testing.T) {
-	kvorum := harness.Program(t, "kvorum")
-	hammer(t, kvorum, "kvorum", kvorum)
+	hammer(t, "kvorum", harness.Program(t, "kvorum"))
 	if !testing.Short() {
-		hammer(t, kvorum, "etcd", harness.Program(t, "3.7"))
+		hammer(t, "etcd", harness.Program(t, "3.7"))
 	}
 }
 
 // hammer runs the fault lab against one system and logs the results.
-func hammer(t *testing.T, kvorum, name, program string) {
+func hammer(t *testing.T, name, program string) {
 	t.Helper()
 	reports := cmp.Or(*reportsFlag, t.TempDir())
 	every := max(time.Second, *labFlag/faultsInLab)
-	cmd := exec.CommandContext(t.Context(), kvorum, "hammer", "--lab="+program, "--faults",
+	cmd := exec.CommandContext(t.Context(), harness.Program(t, "kvorum-lab"), "hammer",
+		"--server="+program, "--faults",
 		"--fault-every="+every.String(), "--duration="+labFlag.String(), "--rate="+rateInLab,
 		"--verify", "--warm-up=2s", "--keys=1000", "--clients=50", "-o", "json",
 		"--report="+filepath.Join(reports, "faultlab-"+name+".html"),

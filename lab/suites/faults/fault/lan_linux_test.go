@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/hammer/faultlab"
+	"github.com/kvorum/kvorum/lab/faults"
 )
 
 // unusedMAC is a hardware address that no interface has.
@@ -16,7 +16,7 @@ const unusedMAC = "02:00:00:00:00:fe"
 //	m2 [eth0 10.77.0.2] ---- v2 -- br0   br1: the other side of a partition
 //	m3 [eth0 10.77.0.3] ---- v3 /
 type bridged struct {
-	*faultlab.Hosts
+	*faults.Hosts
 	size int
 	// blocked holds the one-way partitions: blocked[from] lists the members that receive nothing
 	// from member from.
@@ -26,7 +26,7 @@ type bridged struct {
 // newBridged creates a network and removes it when the test ends.
 func newBridged(t *testing.T, size int) *bridged {
 	t.Helper()
-	h, err := faultlab.NewHosts(size)
+	h, err := faults.NewHosts(size)
 	if err != nil {
 		t.Skipf("SKIPPED: %v; NOT tested here: that a minority rejects requests, the majority "+
 			"continues, and healing causes no disruption", err)

@@ -11,10 +11,10 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kvorum/kvorum/internal/hammer/faultlab"
 	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/member/traffic"
 	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/lab/faults"
 	"github.com/kvorum/kvorum/lab/harness"
 )
 
@@ -23,8 +23,8 @@ import (
 func TestLatencyCauses(t *testing.T) {
 	requireHeavy(t)
 	const oneWay = 25 * time.Millisecond
-	slowDisk := faultlab.DiskFaults{SlowSync: 40 * time.Millisecond}
-	slowLink := faultlab.LinkFaults{DelayLeast: oneWay, DelayMost: oneWay}
+	slowDisk := faults.DiskFaults{SlowSync: 40 * time.Millisecond}
+	slowLink := faults.LinkFaults{DelayLeast: oneWay, DelayMost: oneWay}
 	slowLinksOf := func(c *congestion, member int) []string {
 		for peer := range members {
 			c.network.SetLink(member, peer, slowLink)
@@ -105,7 +105,7 @@ func TestLatencyCauses(t *testing.T) {
 	t.Run("distant members", func(t *testing.T) {
 		c := newCongestion(t)
 		const distance = 15 * time.Millisecond
-		c.network.Set(faultlab.LinkFaults{DelayLeast: distance, DelayMost: distance})
+		c.network.Set(faults.LinkFaults{DelayLeast: distance, DelayMost: distance})
 		c.start()
 		c.startWorkload()
 		l := c.expectCauses(nil, c.awaitInterval(pingsToDetect))

@@ -14,17 +14,17 @@ import (
 	"github.com/kvorum/kvorum/lab/harness"
 )
 
-// foundMax is the time limit for kvorum hammer to detect a violation.
+// foundMax is the time limit for hammer to detect a violation.
 const foundMax = time.Minute
 
-// TestHammerFindsBrokenStores checks that kvorum hammer detects three faulty builds, each made with
+// TestHammerFindsBrokenStores checks that hammer detects three faulty builds, each made with
 // one mutation from lab/mutants/hand: one serves stale local reads, one never expires leases, and
 // one acknowledges writes before fsync and then loses power.
 func TestHammerFindsBrokenStores(t *testing.T) {
 	if testing.Short() {
 		t.Skip("SKIPPED: builds kvorum four times")
 	}
-	tools, kvorum := filepath.Join(harness.Builder(t).Repo, "lab"), harness.Program(t, "kvorum")
+	tools, lab := filepath.Join(harness.Builder(t).Repo, "lab"), harness.Program(t, "kvorum-lab")
 	for _, c := range []struct {
 		mutant   string
 		flags    []string
@@ -47,8 +47,8 @@ func TestHammerFindsBrokenStores(t *testing.T) {
 				"-build", broken)
 			ctx, cancel := context.WithTimeout(t.Context(), foundMax)
 			defer cancel()
-			cmd := exec.CommandContext(ctx, kvorum, append([]string{
-				"hammer", "--lab=" + broken, "--verify", "--warm-up=1s", "-o", "json",
+			cmd := exec.CommandContext(ctx, lab, append([]string{
+				"hammer", "--server=" + broken, "--verify", "--warm-up=1s", "-o", "json",
 			}, c.flags...)...)
 			cmd.Env = append(os.Environ(), "TMPDIR="+t.TempDir()) // hammer keeps the members' data
 			cmd.Stderr = os.Stderr

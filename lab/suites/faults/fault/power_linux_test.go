@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/hammer/faultlab"
+	"github.com/kvorum/kvorum/lab/faults"
 	"github.com/kvorum/kvorum/lab/harness"
 )
 
@@ -33,7 +33,7 @@ func TestPowerCuts(t *testing.T) {
 
 // mountVolumes gives each member its own file system, whose power killMember then cuts.
 func (b *trial) mountVolumes(options string) {
-	volumes := map[*harness.Member]*faultlab.Volume{}
+	volumes := map[*harness.Member]*faults.Volume{}
 	for _, m := range b.Members {
 		volumes[m] = b.MountVolume(m.Dir, options)
 	}
@@ -43,14 +43,14 @@ func (b *trial) mountVolumes(options string) {
 }
 
 // mountFaulty mounts the directory below at dir, with a file system that can be slow or fail.
-func (b *trial) mountFaulty(below, dir string) *faultlab.Disk {
+func (b *trial) mountFaulty(below, dir string) *faults.Disk {
 	must(b.T, errors.Join(os.MkdirAll(below, 0o700), os.MkdirAll(dir, 0o700)))
-	d, err := faultlab.MountDisk(below, dir)
+	d, err := faults.MountDisk(below, dir)
 	if err != nil {
 		b.T.Skipf("SKIPPED: %v", err)
 	}
 	b.Release(d.Close)
 	// A process that is blocked on the disk cannot exit.
-	b.T.Cleanup(func() { d.Set(faultlab.DiskFaults{}) })
+	b.T.Cleanup(func() { d.Set(faults.DiskFaults{}) })
 	return d
 }

@@ -14,8 +14,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/hammer/faultlab"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/lab/faults"
 	"github.com/kvorum/kvorum/lab/harness"
 )
 
@@ -29,7 +29,7 @@ const (
 // data in a power cut.
 type witnessLab struct {
 	*trial
-	network *faultlab.Switch
+	network *faults.Switch
 	witness witnessServer
 	// resumed holds the times until writes resumed, by fault.
 	resumed map[string][]time.Duration
@@ -80,7 +80,7 @@ func startWitnessLab(t *testing.T, store string) *witnessLab {
 	default:
 		t.Fatalf("unknown -witness-store %q: expected directory or seaweedfs", store)
 	}
-	l.mountVolumes(faultlab.Eager)
+	l.mountVolumes(faults.Eager)
 	for m, member := range l.Members {
 		member.Prefix = nil // its mount namespace would keep the disks mounted in a power cut
 		member.Flags = append(member.Flags, "--witness="+l.witness.location)
@@ -97,16 +97,16 @@ func workingDir(dir string, m int) string { return filepath.Join(dir, fmt.Sprint
 // startFileServer mounts one directory separately for each member. Like a network file
 // system, each mount has its own cache, and can hang or fail by itself.
 func (l *witnessLab) startFileServer(dir string) witnessServer {
-	volume := l.MountVolume(filepath.Join(dir, "export"), faultlab.Eager)
+	volume := l.MountVolume(filepath.Join(dir, "export"), faults.Eager)
 	path := func(m int) string { return filepath.Join(workingDir(dir, m), "mount") }
-	var mounts [2]*faultlab.Disk
+	var mounts [2]*faults.Disk
 	for m := range mounts {
 		mounts[m] = l.mountFaulty(filepath.Join(dir, "export"), path(m))
 	}
 	return witnessServer{
 		location: "/proc/self/cwd/mount", // leads each member to its own mount
 		impair: func(m int, how impairment) {
-			mounts[m].Set(map[impairment]faultlab.DiskFaults{
+			mounts[m].Set(map[impairment]faults.DiskFaults{
 				partitioned: {Stalled: true}, slow: {Slow: 50 * time.Millisecond},
 				failing: {Unsynced: true},
 			}[how])
@@ -161,10 +161,10 @@ func (l *witnessLab) startSeaweedFS(dir string) witnessServer {
 	return witnessServer{
 		location: "s3://witness/kvorum?endpoint=" + endpoint,
 		impair: func(m int, how impairment) {
-			delay := faultlab.LinkFaults{
+			delay := faults.LinkFaults{
 				DelayLeast: 75 * time.Millisecond, DelayMost: 75 * time.Millisecond,
 			}
-			to := map[impairment]faultlab.LinkFaults{partitioned: {Loss: 1}, slow: delay}[how]
+			to := map[impairment]faults.LinkFaults{partitioned: {Loss: 1}, slow: delay}[how]
 			from := to
 			if how == failing { // requests on open connections arrive, but their responses are lost
 				from.Loss = 1
@@ -189,8 +189,8 @@ func (l *witnessLab) start(members ...int) {
 // link sets the packet loss between a host and others, in both directions.
 func (l *witnessLab) link(loss float64, host int, others ...int) {
 	for _, other := range others {
-		l.network.SetLink(host, other, faultlab.LinkFaults{Loss: loss})
-		l.network.SetLink(other, host, faultlab.LinkFaults{Loss: loss})
+		l.network.SetLink(host, other, faults.LinkFaults{Loss: loss})
+		l.network.SetLink(other, host, faults.LinkFaults{Loss: loss})
 	}
 }
 
@@ -208,7 +208,7 @@ func (l *witnessLab) crashWitness() {
 
 // heal removes all faults of the network and the witness.
 func (l *witnessLab) heal() {
-	l.network.Set(faultlab.LinkFaults{})
+	l.network.Set(faults.LinkFaults{})
 	l.witness.impair(0, unimpaired)
 	l.witness.impair(1, unimpaired)
 }
