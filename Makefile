@@ -141,7 +141,7 @@ images: ## build OCI images for PLATFORMS into dist/images/; ALL=1 adds those wi
 
 release: build ## record the API and data fixtures of release NAME
 	@test -n "$(NAME)" || { echo "usage: make release NAME=v1.2.3"; exit 1; }
-	@bin/kvorum version | grep -qF "kvorum $(NAME:v%=%) " || { echo "$$(bin/kvorum version): change Version in internal/node/config.go first"; exit 1; }
+	@bin/kvorum version | grep -qF "kvorum $(NAME:v%=%) " || { echo "$$(bin/kvorum version): change Version in internal/util/buildinfo first"; exit 1; }
 	$(GO) build -C lab/harness/programs/etcd -o $(CURDIR)/bin/etcd-3.7 go.etcd.io/etcd/server/v3
 	$(GO) test ./cmd/kvorum -run TestWriteRelease -count=1 -args -write-release=$(NAME) -release-binary=$(CURDIR)/bin/kvorum -release-etcd=$(CURDIR)/bin/etcd-3.7
 	$(GO) test ./host -run TestWriteRelease -count=1 -args -write-release=$(NAME)

@@ -17,7 +17,7 @@ registry=${registry%/}
 # Registry clients send a name that does not start with a host to a public registry.
 [[ $registry =~ ^[a-z0-9-]+([.:][a-z0-9-]+)+(/[a-z0-9._-]+)*$ ]] ||
   fail "invalid REGISTRY \"$registry\": expected HOST[:PORT][/PATH], such as registry.example.com"
-version=$(sed -n 's/^const Version = "\(.*\)"$/\1/p' internal/node/config.go)
+version=$(sed -n 's/^const Version = "\(.*\)"$/\1/p' internal/util/buildinfo/buildinfo.go)
 grep -qxF "appVersion: $version" deploy/chart/Chart.yaml ||
   fail "the chart's appVersion is not $version: see docs/internals/releasing.md"
 notes=$(awk -v version="$version" '/^## / { on = $2 == version; next } on' CHANGELOG.md)

@@ -26,7 +26,7 @@ var writeDocs = flag.Bool("write-docs", false,
 // flags, with the commands.
 func TestCommandsAreDocumented(t *testing.T) {
 	path := filepath.Join("..", "..", "docs", "reference", "cli.md")
-	root := cli.NewRootCommand()
+	root := cli.Kvorum.Root()
 	// These defaults depend on the machine.
 	for _, d := range []struct{ command, flag, text string }{
 		{"elector", "id", "HOSTNAME"},

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
+	"github.com/kvorum/kvorum/internal/util/buildinfo"
 )
 
 func deployFile(t *testing.T, name string) string {
@@ -102,7 +103,7 @@ func TestSystemdUnit(t *testing.T) {
 // TestComposeImages checks that the compose files use the tag that "make images" assigns.
 func TestComposeImages(t *testing.T) {
 	for _, name := range []string{"container/compose.yaml", "../examples/cluster/compose.yaml"} {
-		want := "image: localhost/kvorum:" + node.Version
+		want := "image: localhost/kvorum:" + buildinfo.Version
 		if !strings.Contains(deployFile(t, name), want) {
 			t.Errorf("%s does not contain %q", name, want)
 		}

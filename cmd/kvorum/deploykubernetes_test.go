@@ -11,7 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/kvorum/kvorum/internal/cli"
-	"github.com/kvorum/kvorum/internal/node"
+	"github.com/kvorum/kvorum/internal/util/buildinfo"
 )
 
 // manifest holds the fields of a Kubernetes object that the tests read.
@@ -69,8 +69,9 @@ func TestChartVersion(t *testing.T) {
 		AppVersion string `yaml:"appVersion"`
 	}
 	if err := yaml.Unmarshal([]byte(deployFile(t, "chart/Chart.yaml")), &chart); err != nil ||
-		chart.AppVersion != node.Version {
-		t.Errorf("the chart is for version %q, this is %s: %v", chart.AppVersion, node.Version, err)
+		chart.AppVersion != buildinfo.Version {
+		t.Errorf("the chart is for version %q, this is %s: %v", chart.AppVersion,
+			buildinfo.Version, err)
 	}
 }
 
@@ -125,7 +126,7 @@ func TestRestoreManifest(t *testing.T) {
 	set := readManifests(t, "kubernetes/kvorum.yaml")["StatefulSet/kvorum"].Spec
 	all := readManifests(t, "kubernetes/restore.yaml")
 	pod := all["Job/kvorum-restore"].Spec.Template.Spec.Containers[0]
-	found, rest, err := cli.NewRootCommand().Find(pod.Args)
+	found, rest, err := cli.Kvorum.Root().Find(pod.Args)
 	if err == nil {
 		err = found.ParseFlags(rest)
 	}

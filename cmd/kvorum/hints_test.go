@@ -27,7 +27,7 @@ func TestHintsNameExistingCommands(t *testing.T) {
 	command := regexp.MustCompile(`kvorum ([a-z-]+)(?: ([a-z-]+))?`)
 	for _, text := range errhint.Texts() {
 		for _, m := range command.FindAllStringSubmatch(text, -1) {
-			root := cli.NewRootCommand()
+			root := cli.Kvorum.Root()
 			found, rest, err := root.Find([]string{m[1]})
 			if err != nil || found == root || len(rest) > 0 {
 				t.Errorf("%q names kvorum %s, which does not exist", text, m[1])
@@ -50,7 +50,7 @@ func TestMessagesNameExistingCommandsAndFlags(t *testing.T) {
 		flags[name] = true
 	}
 	flags["all-changes"] = true // from the kubectl plugin
-	root := cli.NewRootCommand()
+	root := cli.Kvorum.Root()
 	var walk func(cmd *cobra.Command)
 	walk = func(cmd *cobra.Command) {
 		cmd.InitDefaultHelpFlag()

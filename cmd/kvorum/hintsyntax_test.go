@@ -30,7 +30,7 @@ var memberPackages = []string{
 // names: the flags must be its own, and a line with flags needs its arguments. In a member's
 // messages, every other flag must be a member flag.
 func TestSuggestedCommandLinesParse(t *testing.T) {
-	root := cli.NewRootCommand()
+	root := cli.Kvorum.Root()
 	scanned := make(map[string]bool)
 	check := func(at, text string) {
 		text = strings.ReplaceAll(text, "kubectl kvorum", "kubectl-kvorum") // another program

@@ -55,7 +55,7 @@ func (w *hintWalk) do(a hintCase) {
 	output := failed.errOut
 	w.messages.WriteString(output)
 	for _, line := range a.then {
-		found, _, err := cli.NewRootCommand().Find(strings.Fields(line))
+		found, _, err := cli.Kvorum.Root().Find(strings.Fields(line))
 		if err != nil || !strings.Contains(output, found.CommandPath()) {
 			w.t.Errorf("%s: the error does not recommend %s: %s", a.line, line, output)
 		}

@@ -17,8 +17,8 @@ import (
 	"github.com/kvorum/kvorum/internal/cli"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
-	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
+	"github.com/kvorum/kvorum/internal/util/buildinfo"
 )
 
 // beProgramEnv makes the test binary run as kvorum, for tests that need separate processes.
@@ -29,7 +29,7 @@ const (
 	exitUnavailable, exitDenied = cmdutil.ExitUnavailable, cmdutil.ExitDenied
 )
 
-var run = cli.Run
+var run = cli.Kvorum.Run
 
 func TestMain(m *testing.M) {
 	if os.Getenv(beProgramEnv) != "" {
@@ -119,7 +119,7 @@ func TestScenarios(t *testing.T) {
 			}
 			text := runLine(t, stdin, args...).String()
 			text = strings.ReplaceAll(text, strings.TrimPrefix(f.url, "http://"), "ADDRESS")
-			return strings.ReplaceAll(text, daemon.ReadBuild().String(), "VERSION")
+			return strings.ReplaceAll(text, buildinfo.Read().String(), "VERSION")
 		})
 	})
 }
@@ -133,7 +133,7 @@ func eachCommand(t *testing.T, f func(t *testing.T, cmd *cobra.Command)) {
 			walk(sub)
 		}
 	}
-	walk(cli.NewRootCommand())
+	walk(cli.Kvorum.Root())
 }
 
 func TestEveryCommandIsDocumented(t *testing.T) {

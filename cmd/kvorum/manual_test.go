@@ -15,8 +15,8 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
+	"github.com/kvorum/kvorum/internal/util/buildinfo"
 )
 
 var manualDir = flag.String("write-manual", "",
@@ -34,9 +34,9 @@ func TestWriteManual(t *testing.T) {
 func writeManual(t *testing.T, to string) {
 	t.Helper()
 	pages, completions := filepath.Join(to, "man"), filepath.Join(to, "completions")
-	root := cli.NewRootCommand()
+	root := cli.Kvorum.Root()
 	if err := errors.Join(os.MkdirAll(pages, 0o755), os.MkdirAll(completions, 0o755),
-		os.WriteFile(filepath.Join(to, "version"), []byte(node.Version+"\n"), 0o644),
+		os.WriteFile(filepath.Join(to, "version"), []byte(buildinfo.Version+"\n"), 0o644),
 		root.GenBashCompletionFileV2(filepath.Join(completions, "kvorum.bash"), true),
 		root.GenZshCompletionFile(filepath.Join(completions, "kvorum.zsh")),
 		root.GenFishCompletionFile(filepath.Join(completions, "kvorum.fish"), true),
@@ -74,7 +74,7 @@ func roff(text string) string {
 func manualPage(c *cobra.Command) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, ".TH %s 1 \"\" \"kvorum %s\" Kvorum\n.ad l\n.nh\n",
-		strings.ToUpper(pageName(c)), node.Version)
+		strings.ToUpper(pageName(c)), buildinfo.Version)
 	fmt.Fprintf(&b, ".SH NAME\n%s \\- %s\n.SH SYNOPSIS\n%s\n.SH DESCRIPTION\n%s\n",
 		pageName(c), roff(c.Short), roff(c.UseLine()), roff(c.Long))
 	fmt.Fprintf(&b, ".SH EXAMPLES\n.nf\n%s\n.fi\n", roff(c.Example))

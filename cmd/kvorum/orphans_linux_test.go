@@ -8,7 +8,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/kvorum/kvorum/internal/cli"
-	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 )
 
 // Kill members that a test has started when the test process dies. Members of kvorum up are
@@ -17,7 +16,7 @@ func init() {
 	if os.Getenv(beProgramEnv) == "" || slices.Contains(os.Args, "--stop-with-stdin") {
 		return
 	}
-	if cli.RunsMember(cmdutil.CommandLine(os.Args)) {
+	if cli.Kvorum.RunsMember(cli.Kvorum.CommandLine(os.Args)) {
 		_ = unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(syscall.SIGKILL), 0, 0, 0)
 	}
 }

@@ -29,21 +29,21 @@ func TestRootHelpFitsOnAScreen(t *testing.T) {
 	const maxLines = 42
 	help := runLine(t, "", "--help").out
 	if n := strings.Count(help, "\n"); n > maxLines {
-		t.Errorf("the help has %d lines, the limit is %d: use otherCommands", n, maxLines)
+		t.Errorf("the help has %d lines, the limit is %d: use another Section", n, maxLines)
 	}
-	root := cli.NewRootCommand()
+	root := cli.Kvorum.Root()
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {
 		entry := regexp.MustCompile(fmt.Sprintf(`(?m)^  (%s |\w+:.* %[1]s(,|$))`, cmd.Name()))
 		if listed := entry.MatchString(help); listed == cmd.Hidden {
-			t.Errorf("%s: hidden is %t, listed is %t: update helpSections", cmd.Name(), cmd.Hidden,
+			t.Errorf("%s: hidden is %t, listed is %t: fix its Section", cmd.Name(), cmd.Hidden,
 				listed)
 		}
 	}
 }
 
 func TestEachJobHasOneCommand(t *testing.T) {
-	visible, aliases := splitCommands(cli.NewRootCommand())
+	visible, aliases := splitCommands(cli.Kvorum.Root())
 	byText := make(map[string]string)
 	for _, cmd := range visible {
 		if other := byText[cmd.Short+cmd.Long]; other != "" {
@@ -60,7 +60,7 @@ func TestEachJobHasOneCommand(t *testing.T) {
 
 // TestTextsUseNoAliases scans the product's strings, the console, the manual and the deployments.
 func TestTextsUseNoAliases(t *testing.T) {
-	_, aliases := splitCommands(cli.NewRootCommand())
+	_, aliases := splitCommands(cli.Kvorum.Root())
 	var names []string
 	for _, cmd := range aliases {
 		names = append(names, cmd.CommandPath())

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/cli/cmdutil"
+	"github.com/kvorum/kvorum/internal/cli"
 )
 
 func TestCommandLine(t *testing.T) {
@@ -12,7 +12,7 @@ func TestCommandLine(t *testing.T) {
 		{"kvorum serve --x", "serve --x"}, {"/usr/bin/etcd --x", "etcd --x"}, {"etcd", "etcd"},
 		{"etcd.exe --x", "etcd --x"}, {"etcdctl get", "get"}, {"raftadmin x", "raftadmin x"},
 	} {
-		if got := strings.Join(cmdutil.CommandLine(strings.Fields(c[0])), " "); got != c[1] {
+		if got := strings.Join(cli.Kvorum.CommandLine(strings.Fields(c[0])), " "); got != c[1] {
 			t.Errorf("%s: %s, want %s", c[0], got, c[1])
 		}
 	}

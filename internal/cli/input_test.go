@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +11,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
+	"github.com/kvorum/kvorum/internal/cli/program"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -22,42 +26,55 @@ func walkCommands(cmd *cobra.Command, visit func(*cobra.Command)) {
 
 func TestEveryFlagRejectsAnEmptyValue(t *testing.T) {
 	var accepted []string
-	walkCommands(NewRootCommand(), func(cmd *cobra.Command) {
-		if RunsMember(append(strings.Fields(cmd.CommandPath())[1:], "")) {
+	walkCommands(Kvorum.Root(), func(cmd *cobra.Command) {
+		if Kvorum.RunsMember(append(strings.Fields(cmd.CommandPath())[1:], "")) {
 			return
 		}
 		_ = cmd.InheritedFlags() // adds them to cmd.Flags
 		cmd.Flags().VisitAll(func(flag *pflag.Flag) {
-			err := checkInput(cmd, []string{"--" + flag.Name + "="}, nil)
+			err := program.CheckInput(cmd, []string{"--" + flag.Name + "="}, nil)
 			if !usage.Is(err) && !flag.Hidden {
 				accepted = append(accepted, cmd.Name()+" "+flag.Name)
 			}
 		})
 	})
 	accepted = slices.Compact(slices.Sorted(slices.Values(accepted)))
-	if want := slices.Sorted(slices.Values(emptyFlags)); !slices.Equal(accepted, want) {
+	want := []string{
+		"delete prefix", "set prefix", "state prefix", "up archive", "up archive-key",
+		"update prefix",
+	}
+	if !slices.Equal(accepted, want) {
 		t.Errorf("flags that accept an empty value: got %q, want %q", accepted, want)
 	}
 }
 
-// The tables omit a command's parents, so this lists every command that matches them.
 func TestOnlyListedCommandsAcceptAnEmptyArgument(t *testing.T) {
 	var accepted []string
-	walkCommands(NewRootCommand(), func(cmd *cobra.Command) {
-		if checkArguments(cmd, []string{""}) == nil && !cmd.Hidden {
+	walkCommands(Kvorum.Root(), func(cmd *cobra.Command) {
+		err := program.CheckInput(cmd, nil, []string{""})
+		if err == nil && !cmdutil.Has(cmd, cmdutil.RunsMember) {
 			accepted = append(accepted, strings.TrimPrefix(cmd.CommandPath(), "kvorum "))
 		}
 	})
-	const want = "auth export," + // it takes no argument
-		"check,check config,del,diff,du,elect,elector,elector guard,get,history,lock," +
-		"migrate check,put,raftadmin,role get,role grant-permission,role revoke-permission," +
-		"subtree export,undo,user get,watch"
-	accepted = slices.DeleteFunc(accepted, func(path string) bool {
-		return strings.HasPrefix(path, "keys ") || strings.HasPrefix(path, "tools ")
-	})
+	const want = "check config,del,diff,du,elect,elector,elector guard,get,history,lock," +
+		"migrate check,put,raftadmin,role grant-permission,role revoke-permission," +
+		"subtree export,undo,watch"
 	if got := strings.Join(accepted, ","); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
+}
+
+// This catches a constructor that forgets flagcheck.MarkPath for a flag with a common name.
+func TestPathFlagsRejectAStream(t *testing.T) {
+	isPath := regexp.MustCompile(`^(archive(-key)?|bundle|cacert|cert|key|kubeconfig|manifest|` +
+		`rebuild-from|report|witness|(config|env|header)-file|(\w+-)?dir)$`)
+	walkCommands(Kvorum.Root(), func(cmd *cobra.Command) {
+		cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
+			if isPath.MatchString(flag.Name) && !flag.Hidden && flagcheck.Value(flag, "-") == nil {
+				t.Errorf(`%s --%s accepts "-"`, cmd.CommandPath(), flag.Name)
+			}
+		})
+	})
 }
 
 func TestAccidentalInputIsAUsageError(t *testing.T) {
@@ -105,7 +122,7 @@ func TestAccidentalInputIsAUsageError(t *testing.T) {
 			args = append(args, "--endpoints=unix://absent")
 		}
 		var errOut strings.Builder
-		status := Run(t.Context(), args, strings.NewReader(c.stdin), io.Discard, &errOut)
+		status := Kvorum.Run(t.Context(), args, strings.NewReader(c.stdin), io.Discard, &errOut)
 		if status != usage.ExitStatus || !strings.Contains(errOut.String(), c.want) {
 			t.Errorf("%s: status %d: %s", c.line, status, errOut.String())
 		}
@@ -113,9 +130,10 @@ func TestAccidentalInputIsAUsageError(t *testing.T) {
 }
 
 func TestChildCommandKeepsItsEmptyArguments(t *testing.T) {
-	lock := Subcommand(NewRootCommand(), "lock")
+	lock := program.Subcommand(Kvorum.Root(), "lock")
 	line := []string{"lock", "name", "--", "program", "--ttl=", ""}
-	err := errors.Join(lock.ParseFlags(line[1:]), checkInput(lock, line, lock.Flags().Args()))
+	err := errors.Join(lock.ParseFlags(line[1:]),
+		program.CheckInput(lock, line, lock.Flags().Args()))
 	if err != nil {
 		t.Error(err)
 	}

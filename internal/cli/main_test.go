@@ -6,17 +6,19 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
+	"github.com/kvorum/kvorum/internal/cli/program"
 )
 
 func TestExitTimeouts(t *testing.T) {
 	for want, lines := range map[time.Duration][]string{
-		noExitTimeout:              {"serve --name a", "hammer", "lock --ttl 5s a -- get"},
-		cleanupTimeout:             {"check disk", "snapshot save f"},
+		program.NoExitTimeout:      {"serve --name a", "hammer", "lock --ttl 5s a -- get"},
+		program.CleanupTimeout:     {"check disk", "snapshot save f"},
 		cmdutil.DefaultExitTimeout: {"get lock", "subtree import f", "watch k", "unknown"},
 	} {
 		for _, line := range lines {
-			if cmd, _, _ := NewRootCommand().Find(strings.Fields(line)); exitTimeout(cmd) != want {
-				t.Errorf("%s: got %v, want %v", line, exitTimeout(cmd), want)
+			cmd, _, _ := Kvorum.Root().Find(strings.Fields(line))
+			if program.ExitTimeout(cmd) != want {
+				t.Errorf("%s: got %v, want %v", line, program.ExitTimeout(cmd), want)
 			}
 		}
 	}
@@ -27,7 +29,7 @@ func TestRunsMember(t *testing.T) {
 		"serve": true, "etcd --name a": true, "raftexample --id 1": true,
 		"": false, "sim": false, "get serve": false,
 	} {
-		if got := RunsMember(strings.Fields(line)); got != want {
+		if got := Kvorum.RunsMember(strings.Fields(line)); got != want {
 			t.Errorf("%q: got %t, want %t", line, got, want)
 		}
 	}

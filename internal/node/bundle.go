@@ -1,5 +1,6 @@
 package node
 
+
 import (
 	"runtime"
 	"time"
@@ -9,13 +10,14 @@ import (
 	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/member/peerrpc"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
+	"github.com/kvorum/kvorum/internal/util/buildinfo"
 )
 
 // bundlePart is a member's part of "kvorum status --bundle". It must contain no keys, values or
 // credentials, so it has neither the server log nor the slow requests.
 type bundlePart struct {
 	Name          string                 `json:"name"`
-	Version       string                 `json:"version"`
+	buildinfo.Version       string                 `json:"version"`
 	Commit        string                 `json:"commit,omitempty"`
 	Platform      string                 `json:"platform"`
 	CPUs          int                    `json:"cpus,omitempty"`

@@ -27,10 +27,6 @@ import (
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 )
 
-// Version is the Kvorum version. It is independent of the etcd API version that a member reports in
-// its status.
-const Version = "0.9.0"
-
 // Config configures a Node. Only Server.DataDir is required; the default is a single-member cluster
 // that is reachable only from this process.
 type Config struct {

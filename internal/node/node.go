@@ -19,6 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
 	"github.com/kvorum/kvorum/internal/telemetry/metrics"
+	"github.com/kvorum/kvorum/internal/util/buildinfo"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
@@ -110,7 +111,7 @@ func start(
 	ctx context.Context, cfg Config, listeners *listeners, machine tenants,
 	features []member.Feature,
 ) (*Node, error) {
-	cfg.Program.Version, cfg.Server.Version = Version, Version
+	cfg.Program.Version, cfg.Server.Version = buildinfo.Version, buildinfo.Version
 	meter := metrics.New(cfg.Program)
 	diag := diagnostics.New(meter)
 	cfg.Server.Observer = diag

@@ -379,5 +379,6 @@ func newPermissionCommand(use, short, long, example string, names []string,
 			return call(ctx, c, args, start, end)
 		})
 	keys.Add(cmd.Flags())
+	cmdutil.With(cmd, cmdutil.EmptyArguments)
 	return cmd
 }

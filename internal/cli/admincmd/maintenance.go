@@ -48,6 +48,8 @@ func NewCompactCommand() *cobra.Command {
 			}, nil
 		},
 	}
+	cmdutil.InsteadOfFlag(cmd, "physical",
+		"omit it, and then run kvorum defrag, which waits until the revisions are deleted")
 	return cluster.Add(c.Command("compact REVISION", "Compact the history before a revision",
 		`Discard the history before REVISION. Older revisions can no longer be read; the current value of
 every key is kept.
@@ -86,6 +88,7 @@ func NewDefragCommand() *cobra.Command {
 			return res, nil
 		},
 	}
+	cmdutil.InsteadOfFlag(cmd, "cluster", "omit it; all members are defragmented")
 	return c.Command("defrag", "Reclaim the space of compacted revisions on all members",
 		`Wait until every member has removed the compacted revisions from its database files.
 Kvorum members also do this automatically after a compaction, and keep serving requests meanwhile.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -48,6 +49,7 @@ const archiveKeyVariable = "KVORUM_ARCHIVE_KEY"
 func addArchiveKeyFlag(cmd *cobra.Command) func(text string) (archive.Store, error) {
 	key := cmd.Flags().String("archive-key", "", "key file for an encrypted archive (default $"+
 		archiveKeyVariable+")")
+	flagcheck.MarkPath(cmd.Flags(), "archive-key")
 	return func(text string) (archive.Store, error) {
 		return openArchive(text, cmp.Or(*key, os.Getenv(archiveKeyVariable)))
 	}
@@ -314,7 +316,8 @@ An asterisk in the name of a missing object stands for the part of the name that
 that do not belong to the archive are ignored.
 
 --all also restores the root in $TMPDIR, and checks that each logical cluster has a backup.`,
-		Example: "  kvorum archive verify /mnt/backup/kvorum --all",
+		Example:     "  kvorum archive verify /mnt/backup/kvorum --all",
+		Annotations: cmdutil.Traits(cmdutil.CleansUp),
 	}
 	all := cmd.Flags().Bool("all", false,
 		"also check that each logical cluster has a backup; --all=false reads only the root's")

@@ -5,6 +5,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/node/config"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -25,6 +26,7 @@ func addNewMemberFlags(cmd *cobra.Command) func() (*config.Config, member.Config
 			}
 		}
 	}
+	flagcheck.MarkPath(cmd.Flags(), "data-dir", "wal-dir")
 	return func() (*config.Config, member.Config, error) {
 		var args []string
 		for _, name := range newMemberFlags {

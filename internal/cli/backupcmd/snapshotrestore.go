@@ -19,6 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/recovery/snapshotfile"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -104,6 +105,7 @@ func addFenceFlags(cmd *cobra.Command, run *RestoreRun) func() (*restore.Fencing
 	fence := cmd.Flags().Bool("fence", false,
 		"permanently keep the old cluster from using its witness and its --archive")
 	location := cmd.Flags().String("archive", "", "with --fence, the archive of the old cluster")
+	flagcheck.MarkPath(cmd.Flags(), "archive")
 	open := addArchiveKeyFlag(cmd)
 	return func() (f *restore.Fencing, err error) {
 		switch {

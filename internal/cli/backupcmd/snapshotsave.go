@@ -66,8 +66,9 @@ If the process is killed, it leaves a FILE.part-... file, which you can delete.
   kvorum snapshot save - | gzip > backup.db.gz
   kvorum snapshot save --cluster a a.db
   kvorum snapshot save --all backup-2026-12-20`,
-		Args: cmdutil.ExactArgs("FILE"),
-		RunE: c.run,
+		Annotations: cmdutil.Traits(cmdutil.CleansUp),
+		Args:        cmdutil.ExactArgs("FILE"),
+		RunE:        c.run,
 	}
 	c.connect.Add(cmd)
 	c.output.Add(cmd)

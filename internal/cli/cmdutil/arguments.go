@@ -39,7 +39,7 @@ func ExactArgs(names ...string) cobra.PositionalArgs {
 		if len(args) == len(names) {
 			return nil
 		}
-		path := strings.TrimPrefix(cmd.CommandPath(), "kvorum ")
+		path := strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
 		if len(names) == 0 {
 			return usage.Errorf("%s takes no arguments, got %q%s", path, args,
 				AsFlags(cmd, args, 0))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/ops/errhint"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -96,7 +97,7 @@ func Report(errOut io.Writer, err error) int {
 	if !errors.As(err, new(ReportedError)) {
 		hinted := HintedError{Hint: errhint.For(err)}
 		errors.As(err, &hinted)
-		fmt.Fprintln(errOut, "kvorum: "+textutil.OneLine(err.Error()+hinted.Hint))
+		fmt.Fprintln(errOut, progname.Name()+": "+textutil.OneLine(err.Error()+hinted.Hint))
 	}
 	return exitStatus(err)
 }

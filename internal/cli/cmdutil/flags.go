@@ -12,23 +12,17 @@ import (
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
-// flagAlternatives maps "command flag" to a hint, for flags that Kvorum lacks but that etcdctl has
-// or that users commonly try.
-var flagAlternatives = map[string]string{
-	"compact physical": "omit it, and then run kvorum defrag, which waits until the revisions " +
-		"are deleted",
-	"defrag cluster": "omit it; all members are defragmented",
-	"get print-value-only": "omit it; a single value is printed without its key (for the values " +
-		"of a range, use -o json)",
-	"put ttl": "create a lease with kvorum lease grant, and pass its ID to --lease",
-	"watch from": "use --rev N to start at revision N, or --from-key to watch all keys " +
-		"from KEY on",
-	"txn interactive": "omit it; the transaction is read from standard input",
-	"txn i":           "omit it; the transaction is read from standard input",
+// alternativePrefix and the name of a flag form the key of the annotation with its alternative.
+const alternativePrefix = "instead-of-"
+
+// InsteadOfFlag sets the hint for a flag that cmd lacks, but that etcdctl has or that users
+// commonly try.
+func InsteadOfFlag(cmd *cobra.Command, name, hint string) {
+	annotate(cmd, alternativePrefix+name, hint)
 }
 
 // SuggestFlag converts a flag parsing error into a one-line usage error, and suggests the most
-// similar flag for an unknown one, unless explain returns a hint for its name.
+// similar flag for an unknown one, unless explain is set and returns a hint for its name.
 func SuggestFlag(cmd *cobra.Command, err error, explain func(name string) string) error {
 	if invalid := (*pflag.InvalidValueError)(nil); errors.As(err, &invalid) {
 		return usage.Errorf("invalid value %q for --%s: %s (see %s --help)",
@@ -61,7 +55,7 @@ func SuggestFlag(cmd *cobra.Command, err error, explain func(name string) string
 		hint := ""
 		if slices.Contains(names, long) {
 			name, hint = long, ", did you mean --"+long+"?"
-		} else if alternative := flagAlternatives[cmd.Name()+" "+name]; alternative != "" {
+		} else if alternative := cmd.Annotations[alternativePrefix+name]; alternative != "" {
 			hint = ": " + alternative
 		} else if other := synonym(name, names); other != "" {
 			hint = ", did you mean --" + other + "?"
@@ -69,7 +63,7 @@ func SuggestFlag(cmd *cobra.Command, err error, explain func(name string) string
 		return usage.Errorf("unknown flag -%s%s%s (see %s --help)", name, hint,
 			childFlagHint(cmd), cmd.CommandPath())
 	}
-	if alternative := flagAlternatives[cmd.Name()+" "+name]; alternative != "" {
+	if alternative := cmd.Annotations[alternativePrefix+name]; alternative != "" {
 		return usage.Errorf("unknown flag --%s: %s (see %s --help)", name, alternative,
 			cmd.CommandPath())
 	}
@@ -77,8 +71,9 @@ func SuggestFlag(cmd *cobra.Command, err error, explain func(name string) string
 		return usage.Errorf("unknown flag --cluster: %s (see %s --help)", clusterHint(cmd),
 			cmd.CommandPath())
 	}
-	if hint := explain(name); hint != "" {
-		return usage.Errorf("unknown flag --%s: %s (see %s --help)", name, hint, cmd.CommandPath())
+	if explain != nil && explain(name) != "" {
+		return usage.Errorf("unknown flag --%s: %s (see %s --help)", name, explain(name),
+			cmd.CommandPath())
 	}
 	return usage.Errorf("unknown flag --%s%s%s (see %s --help)", name,
 		DidYouMean(name, names, "--", max(2, len(name)/2)), childFlagHint(cmd), cmd.CommandPath())

@@ -5,20 +5,11 @@ import (
 	"strings"
 )
 
-// EtcdName is the name of the command that emulates etcd's command line. The program also runs that
-// command when it is invoked under this name.
-const EtcdName = "etcd"
+// The names of the commands that emulate the command lines of etcd and raftexample.
+const (
+	EtcdName        = "etcd"
+	RaftexampleName = "raftexample"
+)
 
-// CommandLine returns the arguments for the root command. If the binary is invoked as etcd,
-// raftexample or raftadmin, that name is prepended as the subcommand.
-func CommandLine(args []string) []string {
-	switch name := strings.TrimSuffix(filepath.Base(args[0]), ".exe"); name {
-	case EtcdName, RaftexampleName, "raftadmin":
-		return append([]string{name}, args[1:]...)
-	}
-	return args[1:]
-}
-
-// RaftexampleName is the name of the command that emulates raftexample's command line. The program
-// also runs that command when it is invoked under this name.
-const RaftexampleName = "raftexample"
+// InvokedAs returns the name under which an executable was started, given its first argument.
+func InvokedAs(arg0 string) string { return strings.TrimSuffix(filepath.Base(arg0), ".exe") }

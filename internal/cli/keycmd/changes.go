@@ -19,11 +19,12 @@ func NewChangesCommand() *cobra.Command {
 	var at clientflags.Flags
 	var flags cdc.Flags
 	cmd := &cobra.Command{
-		Use:     "changes --to FILE|URL|-",
-		Short:   "Stream every change to a file, a program or a URL (change data capture)",
-		Long:    cdc.Help,
-		Example: cdc.Examples,
-		Args:    cmdutil.ExactArgs(),
+		Use:         "changes --to FILE|URL|-",
+		Short:       "Stream every change to a file, a program or a URL (change data capture)",
+		Long:        cdc.Help,
+		Example:     cdc.Examples,
+		Annotations: cmdutil.Traits(cmdutil.CleansUp),
+		Args:        cmdutil.ExactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if flags.IsURL() && strings.ContainsAny(flags.To, "@?") { // may hold credentials
 				flags.To = secret.MaskArgument(flags.To)

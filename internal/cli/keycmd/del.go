@@ -46,8 +46,9 @@ command first prints a warning. On a terminal, it then requires a confirmation, 
 		Example: `  kvorum del greeting
   kvorum del --prefix users/ --prev-kv
   kvorum del --prefix events/ --compact`,
-		Args: cmdutil.ExactArgs("KEY"),
-		RunE: c.run,
+		Annotations: cmdutil.Traits(cmdutil.EmptyArguments),
+		Args:        cmdutil.ExactArgs("KEY"),
+		RunE:        c.run,
 	}
 	c.connect.Add(cmd)
 	c.output.Add(cmd)

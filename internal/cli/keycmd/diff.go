@@ -54,7 +54,8 @@ As with diff(1), the exit status is 1 for differences, and higher for an error.`
 		Example: `  kvorum diff /shop/ --from 1h
   kvorum diff /shop/ --from 14:00 --to 14:05
   kvorum diff /shop/ --file shop.yaml`,
-		Args: cobra.MaximumNArgs(1),
+		Annotations: cmdutil.Traits(cmdutil.EmptyArguments),
+		Args:        cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			differs, err := c.run(cmd, args)
 			if err == nil && differs {

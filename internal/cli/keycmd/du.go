@@ -87,6 +87,7 @@ index, and lets writes go first.`,
 			"printed")
 	flags.BoolVar(&c.req.Serializable, "stale", false,
 		"read from the member's local data, which may be out of date")
+	cmdutil.With(cmd, cmdutil.EmptyArguments)
 	return cmd
 }
 

@@ -64,8 +64,9 @@ started. With --stale, a read is serializable, and also works without a quorum.`
   kvorum get --prefix --keys-only
   kvorum get greeting --rev 7
   kvorum get --prefix /shop/ --at 14:03`,
-		Args: cmdutil.KeyOrAll,
-		RunE: c.run,
+		Annotations: cmdutil.Traits(cmdutil.EmptyArguments),
+		Args:        cmdutil.KeyOrAll,
+		RunE:        c.run,
 	}
 	c.connect.Add(cmd)
 	c.output.Add(cmd)
@@ -79,6 +80,8 @@ started. With --stale, a read is serializable, and also works without a quorum.`
 	cmd.Flags().StringVar(&c.sortBy, "sort-by", "key",
 		"sort target: key, version, create, mod or value")
 	cmd.Flags().StringVar(&c.order, "order", "", "sort order: ascend or descend")
+	cmdutil.InsteadOfFlag(cmd, "print-value-only", "omit it; a single value is printed without "+
+		"its key (for the values of a range, use -o json)")
 	return cmd
 }
 

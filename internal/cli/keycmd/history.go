@@ -60,8 +60,9 @@ The exit status is 1 if no change is found.` + momentHelp,
   kvorum history greeting --limit 1 -o json
   kvorum history /shop/ --prefix --since 2h
   kvorum history /shop/ --prefix --since 14:00 --until 14:05 --limit 0`,
-		Args: cmdutil.KeyOrAll,
-		RunE: c.run,
+		Annotations: cmdutil.Traits(cmdutil.EmptyArguments),
+		Args:        cmdutil.KeyOrAll,
+		RunE:        c.run,
 	}
 	c.connect.Add(cmd)
 	c.output.Add(cmd)

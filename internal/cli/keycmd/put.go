@@ -46,8 +46,9 @@ Read the key to find out.`,
   kvorum put picture - < picture.png
   kvorum put greeting hi --if-mod 7
   kvorum put -- number -1`,
-		Args: cmdutil.ExactArgs("KEY", "VALUE"),
-		RunE: c.run,
+		Annotations: cmdutil.Traits(cmdutil.EmptyArguments),
+		Args:        cmdutil.ExactArgs("KEY", "VALUE"),
+		RunE:        c.run,
 	}
 	c.connect.Add(cmd)
 	c.output.Add(cmd)
@@ -59,6 +60,8 @@ Read the key to find out.`,
 	cmd.Flags().Int64Var(&c.ifMod, "if-mod", -1,
 		"write only if the key's mod revision equals this value (0: only if the key does not "+
 			"exist; -1: always)")
+	cmdutil.InsteadOfFlag(cmd, "ttl",
+		"create a lease with kvorum lease grant, and pass its ID to --lease")
 	return cmd
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -54,6 +55,7 @@ type prefixFlag struct {
 func (f *prefixFlag) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.prefix, "prefix", "",
 		"key prefix of the quota (required; '' covers all keys)")
+	flagcheck.AllowEmpty(cmd.Flags(), "prefix")
 	cmd.Flags().BoolVar(&f.keys.Quoted, "quoted", false,
 		"accept --prefix as a quoted Go string, the form in which binary prefixes are printed")
 	cmd.Flags().BoolVar(&f.yes, "yes", false,

@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -65,6 +66,7 @@ func addSubtreeChangeFlags(cmd *cobra.Command) *subtreeChange {
 	c.operation = cmd.Name()
 	cmd.Flags().StringVar(&c.planDir, "plan-dir", "", "`directory` that holds the plan until it "+
 		"is finished (default: ~/.local/state/kvorum/plans, or else a temporary one)")
+	flagcheck.MarkPath(cmd.Flags(), "plan-dir")
 	return c
 }
 

@@ -41,8 +41,9 @@ export without keys fails instead of replacing the content of --file.` +
   kvorum subtree export /app/ --file app.yaml
   kvorum subtree export /app/ -o nested-yaml
   kvorum subtree export /app/ --at 14:03 -o yaml`,
-		Args: cmdutil.ExactArgs("PREFIX"),
-		RunE: c.run,
+		Annotations: cmdutil.Traits(cmdutil.EmptyArguments),
+		Args:        cmdutil.ExactArgs("PREFIX"),
+		RunE:        c.run,
 	}
 	c.connect.Add(cmd)
 	flags := cmd.Flags()

@@ -69,6 +69,9 @@ operation. The exit status is 0 for both branches.`,
 	cmd.Flags().BoolVar(&c.asJSON, "json", false, "parse the input as an etcd TxnRequest in JSON")
 	cmd.Flags().BoolVar(&c.yes, "yes", false,
 		"skip the confirmation prompts; required to delete all keys without a terminal")
+	for _, name := range []string{"interactive", "i"} {
+		cmdutil.InsteadOfFlag(cmd, name, "omit it; the transaction is read from standard input")
+	}
 	return cmd
 }
 

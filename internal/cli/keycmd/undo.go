@@ -67,8 +67,9 @@ restored.` + momentHelp,
   kvorum undo /shop/port --to 1h --dry-run
   kvorum undo --revert 1207
   kvorum undo /shop/ --revert 1200-1207`,
-		Args: cobra.ArbitraryArgs,
-		RunE: c.run,
+		Annotations: cmdutil.Traits(cmdutil.EmptyArguments),
+		Args:        cobra.ArbitraryArgs,
+		RunE:        c.run,
 	}
 	c.change = addSubtreeChangeFlags(cmd)
 	flags := cmd.Flags()

@@ -55,8 +55,9 @@ cluster was restored or replaced.`,
 		Example: `  kvorum watch greeting
   kvorum watch --prefix users/ -o json
   kvorum watch --prefix "" --rev 1 --limit 10`,
-		Args: cmdutil.KeyOrAll,
-		RunE: c.run,
+		Annotations: cmdutil.Traits(cmdutil.EmptyArguments),
+		Args:        cmdutil.KeyOrAll,
+		RunE:        c.run,
 	}
 	c.connect.Add(cmd)
 	c.output.Add(cmd)
@@ -65,6 +66,8 @@ cluster was restored or replaced.`,
 		"revision to start watching from (0: the next change)")
 	cmd.Flags().Int64Var(&c.limit, "limit", 0, "exit after this many changes (0: no limit)")
 	cmd.Flags().BoolVar(&c.prevKV, "prev-kv", false, "also print the previous value")
+	cmdutil.InsteadOfFlag(cmd, "from",
+		"use --rev N to start at revision N, or --from-key to watch all keys from KEY on")
 	return cmd
 }
 

@@ -44,6 +44,7 @@ also waits for the candidates in "a/b".`,
   kvorum elect scheduler "$(hostname)" -- ./scheduler --port 8080
   kvorum elect scheduler
   kvorum elect scheduler -o json`,
+		Annotations: cmdutil.Traits(cmdutil.RunsProgram, cmdutil.StopsItself),
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 || args[0] == "" {
 				return usage.Errorf("elect requires NAME, and PROPOSAL to campaign, got %q (see "+

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/client/fence"
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/leasecmd/elector"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
@@ -55,8 +56,9 @@ accepts the same flags.`,
   kvorum elector --election reports -- ./make-reports
   kvorum elector --election web --health http://127.0.0.1:8080/healthz --http 127.0.0.1:4040
   curl http://127.0.0.1:4040/`,
-		Args: cobra.ArbitraryArgs,
-		RunE: c.run,
+		Annotations: cmdutil.Traits(cmdutil.RunsProgram, cmdutil.StopsItself),
+		Args:        cobra.ArbitraryArgs,
+		RunE:        c.run,
 	}
 	c.connect.Add(cmd)
 	c.Add(cmd.Flags())
@@ -102,6 +104,7 @@ interrupted or killed, COMMAND and its process group are terminated before FILE 
 unlocked.`,
 		Example: `  kvorum elector guard /var/lib/reports.token "$KVORUM_ELECTOR_TOKEN"
   kvorum elector guard /var/lib/reports.token "$KVORUM_ELECTOR_TOKEN" -- ./write-report`,
+		Annotations: cmdutil.Traits(cmdutil.RunsProgram, cmdutil.PathArgument),
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) < 2 || args[0] == "" {
 				return usage.Errorf("guard requires FILE and TOKEN, got %q", args)

@@ -171,6 +171,7 @@ Locks are compatible with "etcdctl lock". Do not nest names: the lock "a" waits 
   kvorum lock report --once-per 1d -E 0 -- ./send-report.sh
   kvorum lock jobs --wait 10s -- sh -c 'echo "the token is $KVORUM_LOCK_REV"'
   kvorum lock jobs -o json`,
+		Annotations: cmdutil.Traits(cmdutil.RunsProgram, cmdutil.StopsItself),
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 || args[0] == "" {
 				return usage.Errorf("lock requires NAME, optionally followed by COMMAND and its "+

@@ -24,8 +24,9 @@ snapshot ("kvorum snapshot save").
 
 The command fails while the migration is incomplete. Without --force, it also fails if the
 files may contain data that Kvorum does not have, such as v2 keys or writes after a rollback.`,
-		Example: `  kvorum forget-etcd /var/lib/etcd`,
-		Args:    cmdutil.ExactArgs("DIRECTORY"),
+		Example:     `  kvorum forget-etcd /var/lib/etcd`,
+		Annotations: cmdutil.Traits(cmdutil.CleansUp),
+		Args:        cmdutil.ExactArgs("DIRECTORY"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			size, err := migration.Forget(vfs.Default, args[0], force)
 			if err != nil {

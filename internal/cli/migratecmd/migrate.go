@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -76,6 +77,7 @@ but some items could not be checked.`,
     --endpoints https://127.0.0.1:2379 --cacert ca.crt --cert client.crt --key client.key
   kvorum migrate check --env-file /etc/default/etcd --memory-limit 8GiB -o json
   kvorum migrate check --memory-limit 8GiB -- --name a --data-dir /var/lib/etcd`,
+		Annotations: cmdutil.Traits(cmdutil.EmptyArguments, cmdutil.CleansUp),
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 && cmd.ArgsLenAtDash() != 0 {
 				return usage.Errorf("unexpected argument %q: put etcd's flags after --", args[0])
@@ -93,6 +95,7 @@ but some items could not be checked.`,
 	f.StringArrayVar(&c.envFiles, "env-file", nil,
 		"read ETCD_ variables from this systemd EnvironmentFile instead of the environment "+
 			"(repeatable)")
+	flagcheck.MarkPath(f, "manifest", "config-file", "env-file")
 	f.StringVar(&c.memory, "memory-limit", "",
 		"memory that the member may use, such as 8GiB (default: from the process or the manifest)")
 	return cmd

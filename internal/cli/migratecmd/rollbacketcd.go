@@ -32,8 +32,9 @@ The command fails while the other members run Kvorum and have a quorum.
 etcd continues from the time of the migration, WITHOUT the writes that Kvorum accepted since.
 To keep those writes, use "kvorum snapshot save" and "etcdutl snapshot restore" instead.
 Kvorum's data is renamed, not deleted.`,
-		Example: `  kvorum rollback-to-etcd /var/lib/etcd`,
-		Args:    cmdutil.ExactArgs("DIRECTORY"),
+		Example:     `  kvorum rollback-to-etcd /var/lib/etcd`,
+		Annotations: cmdutil.Traits(cmdutil.CleansUp),
+		Args:        cmdutil.ExactArgs("DIRECTORY"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			peerTLS, err := peer.Client()
 			if err != nil {

@@ -1,4 +1,4 @@
-package cli
+package program
 
 import (
 	"io"
@@ -10,40 +10,59 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 )
 
-// helpSections lists the top-level commands that kvorum --help describes.
-var helpSections = []struct{ title, commands string }{
-	{"Common Commands:", "up init serve etcd status get put del txn watch lease lock elect"},
-	{"Administration Commands:",
-		"member leader cluster snapshot archive restore recover migrate check"},
+// Section is the place of a command in the top-level help.
+type Section string
+
+// The sections of the help. It describes the commands of the first two, and only names the others.
+const (
+	Common         Section = "Common"
+	Administration Section = "Administration"
+	Keys           Section = "Keys"
+	Security       Section = "Security"
+	Maintenance    Section = "Maintenance"
+	Recovery       Section = "Recovery"
+	Migration      Section = "Migration"
+	Tools          Section = "Tools"
+	// Unlisted is for a hidden command.
+	Unlisted Section = "Unlisted"
+)
+
+// namesIn returns the commands of a section. The common ones keep their order, which is that of a
+// first session, and the others are sorted.
+func (p *Program) namesIn(section Section) (names []string) {
+	for _, c := range append(p.commands(), Command{Name: "completion", Section: Tools}) {
+		if c.Section == section {
+			names = append(names, c.Name)
+		}
+	}
+	if section != Common {
+		slices.Sort(names)
+	}
+	return names
 }
 
-// otherCommands names the remaining visible top-level commands.
-const otherCommands = `
-Other Commands:
-  Keys:        history, diff, undo, changes, subtree, quota, du
-  Security:    auth, user, role
-  Maintenance: alarm, compact, defrag, hashkv, top, witness
-  Recovery:    conflict, set-aside, inspect
-  Migration:   forget-etcd, rollback-to-etcd
-  Tools:       elector, hammer, raftadmin, raftexample, completion, version
-`
-
-// usageOfRoot is the usage function of the root command, whose help must fit on a screen.
+// printUsage is the usage function of the root command, whose help must fit on a screen.
 // Subcommands inherit the function, and get Cobra's default.
-func usageOfRoot(cmd *cobra.Command) error {
+func (p *Program) printUsage(cmd *cobra.Command) error {
 	if cmd.HasParent() {
 		return new(cobra.Command).UsageFunc()(cmd)
 	}
-	cmd.Println(`Usage: kvorum COMMAND [flags]. For details, run "kvorum COMMAND --help".`)
-	for _, section := range helpSections {
-		cmd.Printf("\n%s\n", section.title)
-		for name := range strings.FieldsSeq(section.commands) {
-			if sub := Subcommand(cmd, name); sub != nil {
-				cmd.Printf("  %-12s %s\n", name, sub.Short)
+	cmd.Printf("Usage: %s COMMAND [flags]. For details, run \"%[1]s COMMAND --help\".\n", p.Name)
+	for _, section := range []Section{Common, Administration} {
+		for i, name := range p.namesIn(section) {
+			if i == 0 {
+				cmd.Printf("\n%s Commands:\n", section)
 			}
+			cmd.Printf("  %-12s %s\n", name, Subcommand(cmd, name).Short)
 		}
 	}
-	cmd.Printf("%s\nFlags:\n%s", otherCommands, cmd.LocalFlags().FlagUsages())
+	cmd.Println("\nOther Commands:")
+	for _, section := range []Section{Keys, Security, Maintenance, Recovery, Migration, Tools} {
+		if names := p.namesIn(section); len(names) > 0 {
+			cmd.Printf("  %-12s %s\n", section+":", strings.Join(names, ", "))
+		}
+	}
+	cmd.Printf("\nFlags:\n%s", cmd.LocalFlags().FlagUsages())
 	return nil
 }
 
@@ -56,7 +75,7 @@ func Subcommand(cmd *cobra.Command, name string) *cobra.Command {
 	return nil
 }
 
-// newHelpCommand returns kvorum help. Unlike Cobra's default help command, it fails for an unknown
+// newHelpCommand returns the help command. Unlike Cobra's default, it fails for an unknown
 // command instead of printing unrelated help.
 func newHelpCommand() *cobra.Command {
 	return &cobra.Command{

@@ -1,112 +1,90 @@
-package cli
+package program
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
-	"github.com/kvorum/kvorum/internal/cli/admincmd"
-	"github.com/kvorum/kvorum/internal/cli/backupcmd"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/cli/keycmd"
-	"github.com/kvorum/kvorum/internal/cli/leasecmd"
-	"github.com/kvorum/kvorum/internal/cli/migratecmd"
-	"github.com/kvorum/kvorum/internal/cli/servecmd"
-	"github.com/kvorum/kvorum/internal/cli/statuscmd"
-	"github.com/kvorum/kvorum/internal/cli/toolcmd"
-	"github.com/kvorum/kvorum/internal/node/daemon"
+	"github.com/kvorum/kvorum/internal/util/buildinfo"
 )
 
-// commands maps the names of the top-level commands to their constructors.
-var commands = map[string]func() *cobra.Command{
-	"up":               toolcmd.NewUpCommand,
-	"init":             servecmd.NewInitCommand,
-	"serve":            servecmd.NewServeCommand,
-	"etcd":             servecmd.NewEtcdCommand,
-	"status":           statuscmd.NewStatusCommand,
-	"get":              keycmd.NewGetCommand,
-	"put":              keycmd.NewPutCommand,
-	"del":              keycmd.NewDelCommand,
-	"txn":              keycmd.NewTxnCommand,
-	"watch":            keycmd.NewWatchCommand,
-	"lease":            leasecmd.NewLeaseCommand,
-	"lock":             leasecmd.NewLockCommand,
-	"elect":            leasecmd.NewElectCommand,
-	"member":           admincmd.NewMemberCommand,
-	"cluster":          admincmd.NewClusterCommand,
-	"alarm":            admincmd.NewAlarmCommand,
-	"compact":          admincmd.NewCompactCommand,
-	"defrag":           admincmd.NewDefragCommand,
-	"snapshot":         backupcmd.NewSnapshotCommand,
-	"archive":          backupcmd.NewArchiveCommand,
-	"migrate":          migratecmd.NewMigrateCommand,
-	"user":             admincmd.NewUserCommand,
-	"role":             admincmd.NewRoleCommand,
-	"auth":             admincmd.NewAuthCommand,
-	"check":            statuscmd.NewCheckCommand,
-	"version":          newVersionCommand,
-	"history":          keycmd.NewHistoryCommand,
-	"diff":             keycmd.NewDiffCommand,
-	"undo":             keycmd.NewUndoCommand,
-	"changes":          keycmd.NewChangesCommand,
-	"subtree":          keycmd.NewSubtreeCommand,
-	"quota":            keycmd.NewQuotaCommand,
-	"du":               keycmd.NewDuCommand,
-	"top":              statuscmd.NewTopCommand,
-	"leader":           admincmd.NewLeaderCommand,
-	"move-leader":      admincmd.NewMoveLeaderCommand,
-	"witness":          admincmd.NewWitnessCommand,
-	"hashkv":           admincmd.NewHashKVCommand,
-	"recover":          servecmd.NewRecoverCommand,
-	"set-aside":        servecmd.NewSetAsideCommand,
-	"conflict":         servecmd.NewConflictCommand,
-	"restore":          backupcmd.NewRestoreCommand,
-	"forget-etcd":      migratecmd.NewForgetEtcdCommand,
-	"rollback-to-etcd": migratecmd.NewRollbackToEtcdCommand,
-	"inspect":          toolcmd.NewInspectCommand,
-	"hammer":           toolcmd.NewHammerCommand,
-	"elector":          leasecmd.NewElectorCommand,
-	"raftadmin":        toolcmd.NewRaftadminCommand,
-	"raftexample":      servecmd.NewRaftexampleCommand,
+// Program describes an executable.
+type Program struct {
+	Name, Short, Long, Example string
+	// Commands are the top-level commands besides help, completion and version.
+	Commands []Command
+	// IsMemberFlag, if set, reports whether a member has the flag. A hint may mention such a flag
+	// even if the command that failed lacks it.
+	IsMemberFlag func(name string) bool
 }
 
-// NewRootCommand builds the whole command tree.
-func NewRootCommand() *cobra.Command {
-	root := newBareRoot()
-	for _, build := range commands {
-		root.AddCommand(build())
+// Command declares a top-level command without building it.
+type Command struct {
+	Name    string
+	Section Section
+	New     func() *cobra.Command
+	// Multicall also runs the command if the executable is invoked under the command's name.
+	Multicall bool
+}
+
+// commands returns all top-level commands that Cobra does not add itself.
+func (p *Program) commands() []Command {
+	return append(slices.Clip(p.Commands), Command{
+		Name: "version", Section: Tools, New: newVersionCommand,
+	})
+}
+
+// lookup returns the top-level command that args begin with, or nil.
+func (p *Program) lookup(args []string) *Command {
+	for _, c := range p.commands() {
+		if len(args) > 0 && c.Name == args[0] {
+			return &c
+		}
 	}
-	return root
+	return nil
 }
 
-// newRootFor builds the part of the command tree that a command line needs. The whole tree takes
+// CommandLine returns the arguments for Run, given those of a process.
+func (p *Program) CommandLine(osArgs []string) []string {
+	args := slices.Concat([]string{cmdutil.InvokedAs(osArgs[0])}, osArgs[1:])
+	if c := p.lookup(args); c != nil && c.Multicall {
+		return args
+	}
+	return args[1:]
+}
+
+// RunsMember reports whether args name a command that runs a member in this process.
+func (p *Program) RunsMember(args []string) bool {
+	c := p.lookup(args)
+	return c != nil && cmdutil.Has(c.New(), cmdutil.RunsMember)
+}
+
+// Root builds the whole command tree.
+func (p *Program) Root() *cobra.Command { return p.rootWith(p.commands()...) }
+
+// RootFor builds the part of the command tree that a command line needs. The whole tree takes
 // longer to build than a short command takes to send its request.
-func newRootFor(args []string) *cobra.Command {
-	if len(args) == 0 || commands[args[0]] == nil {
-		return NewRootCommand()
+func (p *Program) RootFor(args []string) *cobra.Command {
+	c := p.lookup(args)
+	if c == nil {
+		return p.Root()
 	}
-	root := newBareRoot()
-	root.AddCommand(commands[args[0]]())
+	root := p.rootWith(*c)
 	if cmd, rest, _ := root.Find(args); cmd.HasSubCommands() && len(rest) > 0 {
 		// The error for an unknown subcommand suggests commands from the whole tree.
-		return NewRootCommand()
+		return p.Root()
 	}
 	return root
 }
 
-// newBareRoot builds the root command without subcommands. It does not use Cobra's templates,
+// rootWith builds the root command with the given subcommands. It does not use Cobra's templates,
 // because they disable the linker's removal of unused methods.
-func newBareRoot() *cobra.Command {
+func (p *Program) rootWith(commands ...Command) *cobra.Command {
 	var version bool
 	root := &cobra.Command{
-		Use:   "kvorum",
-		Short: "A strongly consistent, distributed key-value store",
-		Long: `Kvorum is a strongly consistent key-value store with the etcd v3 API and a REST API.
-Exit status: 1 no, 2 usage error, 4 unavailable, 5 denied; see "kvorum help exit-status".`,
-		Example: `  kvorum up
-  kvorum put greeting hello
-  kvorum get greeting
-  kvorum status`,
+		Use: p.Name, Short: p.Short, Long: p.Long, Example: p.Example,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -119,13 +97,18 @@ Exit status: 1 no, 2 usage error, 4 unavailable, 5 denied; see "kvorum help exit
 			if !version {
 				return cmd.Help()
 			}
-			_, err := fmt.Fprintln(cmd.OutOrStdout(), daemon.ReadBuild())
+			_, err := fmt.Fprintln(cmd.OutOrStdout(), buildinfo.Read())
 			return err
 		},
 	}
-	root.Flags().BoolVarP(&version, "version", "v", false, "version for kvorum")
-	root.SetFlagErrorFunc(explainFlag)
-	root.SetUsageFunc(usageOfRoot)
+	root.Flags().BoolVarP(&version, "version", "v", false, "version for "+p.Name)
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		return cmdutil.SuggestFlag(cmd, err, nil)
+	})
+	root.SetUsageFunc(p.printUsage)
 	root.SetHelpCommand(newHelpCommand())
+	for _, c := range commands {
+		root.AddCommand(c.New())
+	}
 	return root
 }

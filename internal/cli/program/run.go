@@ -1,36 +1,32 @@
-package cli
+package program
 
 import (
 	"context"
+	"errors"
 	"io"
 	"os"
 	"runtime"
 	"runtime/debug"
-	"slices"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/node/config"
-	"github.com/kvorum/kvorum/internal/node/daemon"
+	"github.com/kvorum/kvorum/internal/ops/errhint"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
 // Main runs the command line of this process, and exits.
-func Main() {
-	args := slices.Clone(cmdutil.CommandLine(os.Args))
-	if RunsMember(args) {
-		if config.KernelTuning(args[1:], os.Environ()) {
-			daemon.RelaxTimers()
-		}
-		daemon.AbortOnPanic()
-	} else {
+func (p *Program) Main() {
+	progname.Set(p.Name)
+	args := p.CommandLine(os.Args)
+	if !p.RunsMember(args) {
 		delayFirstCollection()
 	}
-	os.Exit(RunUntilSignal(args, os.Stdin, os.Stdout, os.Stderr))
+	os.Exit(p.RunUntilSignal(args, os.Stdin, os.Stdout, os.Stderr))
 }
 
 // delayFirstCollection lets a short command end without a garbage collection. The initialization
@@ -49,25 +45,19 @@ func delayFirstCollection() {
 }
 
 // RunUntilSignal is like Run, and cancels the command on SIGTERM or Ctrl-C.
-func RunUntilSignal(args []string, in io.Reader, out, errOut io.Writer) int {
+func (p *Program) RunUntilSignal(args []string, in io.Reader, out, errOut io.Writer) int {
 	ctx := procgroup.SignalContext(os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, func() { exitAfterTimeout(args) })
-	return Run(ctx, args, in, out, errOut)
-}
-
-// RunsMember reports whether args name a command that runs a member in this process.
-func RunsMember(args []string) bool {
-	return len(args) > 0 && slices.Contains([]string{"serve", cmdutil.EtcdName,
-		cmdutil.RaftexampleName}, args[0])
+	context.AfterFunc(ctx, func() { p.exitAfterTimeout(args) })
+	return p.Run(ctx, args, in, out, errOut)
 }
 
 // Run executes one command line and returns the exit status.
-func Run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer) int {
+func (p *Program) Run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer) int {
 	out, errOut = terminal.Escaping(out), terminal.Escaping(errOut)
-	root := newRootFor(args)
+	root := p.RootFor(args)
 	root.SetArgs(args)
 	root.PersistentPreRunE = func(cmd *cobra.Command, positional []string) error {
-		return checkInput(cmd, args, positional)
+		return CheckInput(cmd, args, positional)
 	}
 	root.SetIn(in)
 	root.SetOut(out)
@@ -78,9 +68,21 @@ func Run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 			err = usage.Errorf("%w%s", err, typeset)
 		}
 	}
-	if err != nil && RunsMember(args) {
+	if err != nil && p.RunsMember(args) {
 		// A member sends no request on the caller's behalf, whatever has caused its failure.
 		err = cmdutil.StatusError{Err: err, Status: cmdutil.ExitFailure}
 	}
-	return cmdutil.Report(errOut, restrictHint(cmd, err))
+	return cmdutil.Report(errOut, p.restrictHint(cmd, err))
+}
+
+// restrictHint attaches a hint to err that mentions only flags that are usable with the failed
+// command.
+func (p *Program) restrictHint(cmd *cobra.Command, err error) error {
+	if err == nil || cmd == nil || errors.As(err, new(cmdutil.HintedError)) {
+		return err
+	}
+	hint := errhint.Usable(errhint.For(err), func(flag string) bool {
+		return cmd.Flag(flag) != nil || p.IsMemberFlag != nil && p.IsMemberFlag(flag)
+	})
+	return cmdutil.HintedError{Err: err, Hint: hint}
 }

@@ -1,4 +1,4 @@
-package cli
+package program
 
 import (
 	"fmt"
@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/node/daemon"
+	"github.com/kvorum/kvorum/internal/util/buildinfo"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -22,9 +22,9 @@ cluster, use "kvorum status".`,
 		Args: cmdutil.ExactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if output.JSON() {
-				return terminal.PrintJSON(cmd.OutOrStdout(), daemon.ReadBuild())
+				return terminal.PrintJSON(cmd.OutOrStdout(), buildinfo.Read())
 			}
-			_, err := fmt.Fprintln(cmd.OutOrStdout(), daemon.ReadBuild().String())
+			_, err := fmt.Fprintln(cmd.OutOrStdout(), buildinfo.Read().String())
 			return err
 		},
 	}

@@ -28,6 +28,7 @@ import (
 	"github.com/kvorum/kvorum/internal/recovery/inspect"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -60,14 +61,16 @@ application built on package host logs its conflicts: stop each member of the si
 move its data directory away, remove it from the group, and let it join again.`,
 		Example: `  kvorum conflict --endpoints 10.0.0.1:2379
   kvorum conflict --endpoints 10.0.0.1:2379 --keep node1 --data-dir /var/lib/kvorum/data`,
-		Args: cmdutil.ExactArgs(),
-		RunE: c.run,
+		Annotations: cmdutil.Traits(cmdutil.CleansUp),
+		Args:        cmdutil.ExactArgs(),
+		RunE:        c.run,
 	}
 	c.connect.Add(cmd)
 	c.add(cmd)
 	f := cmd.Flags()
 	f.StringVar(&c.keep, "keep", "", "name of a member whose data the cluster keeps")
 	f.StringVar(&c.dataDir, "data-dir", "", "data directory of the stopped member that gives way")
+	flagcheck.MarkPath(f, "data-dir")
 	f.BoolVar(&c.yes, "yes", false, "skip the confirmation prompt; required without a terminal")
 	return cmd
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/buildinfo"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -54,6 +55,7 @@ The exit status is 2 for an unknown flag or an invalid flag value, and 1 for any
   kvorum etcd --version
   ln -s /usr/local/bin/kvorum /usr/local/bin/etcd`,
 		DisableFlagParsing: true,
+		Annotations:        cmdutil.Traits(cmdutil.RunsMember),
 		Args:               cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return runEtcd(cmd, args)
@@ -108,7 +110,7 @@ func runEtcd(cmd *cobra.Command, args []string) error {
 
 // etcdCommand returns the command as the user invoked it: "etcd" or "kvorum etcd".
 func etcdCommand() string {
-	if len(cmdutil.CommandLine(os.Args[:1])) > 0 {
+	if cmdutil.InvokedAs(os.Args[0]) == cmdutil.EtcdName {
 		return cmdutil.EtcdName
 	}
 	return "kvorum " + cmdutil.EtcdName
@@ -123,7 +125,7 @@ func logFatal(out io.Writer, message string, err error) error {
 
 // printEtcdVersion prints the supported etcd API version in the format of etcd --version.
 func printEtcdVersion(out io.Writer) error {
-	commit := daemon.ReadBuild().Commit
+	commit := buildinfo.Read().Commit
 	if len(commit) > 9 {
 		commit = commit[:9]
 	}

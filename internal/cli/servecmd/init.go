@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/servecmd/provision"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -46,6 +47,7 @@ renewals do not exceed that validity.`,
   kvorum init prod --renew --client ci --valid-for 12h
   kvorum init prod --remove prometheus
   kvorum init prod --unrevoke prometheus`,
+		Annotations: cmdutil.Traits(cmdutil.PathArgument),
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 || args[0] == "" || strings.Contains(filepath.Base(args[0]), "=") {
 				return usage.Errorf("DIR is missing: specify a directory before the members")
@@ -89,6 +91,7 @@ renewals do not exceed that validity.`,
 	} {
 		f.Func(key, help, func(value string) error { r.Settings[key] = value; return nil })
 	}
+	flagcheck.MarkPath(f, "archive", "witness")
 	f.StringArrayVar(&r.Clients, "client", nil, "issue a client certificate for this `USER`")
 	f.StringArrayVar(&r.SANs, "san", nil,
 		"add this `HOST`, such as a load balancer, to the server certificates")

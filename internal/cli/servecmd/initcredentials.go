@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/kvorum/kvorum/internal/cli/servecmd/provision"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
@@ -24,6 +25,7 @@ func addRotationFlags(f *pflag.FlagSet, r *provision.Request) {
 		"encrypt new backups with a new key, and keep the old keys for reading")
 	f.StringVar(&r.RebuildFrom, "rebuild-from", "",
 		"recreate a lost DIR from this `DIRECTORY`, which has a copy of each member's /etc/kvorum")
+	flagcheck.MarkPath(f, "rebuild-from")
 }
 
 // printExpiry prints what to do before the first certificate expires.

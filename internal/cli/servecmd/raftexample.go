@@ -48,7 +48,8 @@ See docs/reference/raftexample.md.`,
   curl -L http://127.0.0.1:12380/my-key
   curl -L http://127.0.0.1:12380/4 -XPOST -d http://127.0.0.1:42379
   ln -s /usr/local/bin/kvorum /usr/local/bin/raftexample`,
-		Args: cmdutil.ExactArgs(),
+		Annotations: cmdutil.Traits(cmdutil.RunsMember),
+		Args:        cmdutil.ExactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			flags, member, err := c.member()
 			if err != nil {

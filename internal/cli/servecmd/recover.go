@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -58,6 +59,7 @@ procedures.`,
   kvorum recover --config-file /etc/kvorum/kvorum.yaml --all
   kvorum recover --pid 1 --all --at-restart
   kvorum recover --data-dir /var/lib/kvorum/data --survivor /mnt/disk-of-b --archive /mnt/backup`,
+		Annotations: cmdutil.Traits(cmdutil.CleansUp),
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return usage.Errorf("recover accepts no arguments: use --data-dir %s",
@@ -97,7 +99,11 @@ func addMemberFlags(f *pflag.FlagSet, args *[]string) {
 		if added.Hidden = !recoverFlags[flag.Name]; flag.Kind == config.Bool {
 			added.NoOptDefVal = "true"
 		}
+		if added.Hidden {
+			flagcheck.AllowEmpty(f, flag.Name) // it keeps etcd's meaning, which config checks
+		}
 	}
+	flagcheck.MarkPath(f, "archive", "archive-key", "config-file", "data-dir", "wal-dir", "witness")
 }
 
 // memberFlag is a pflag.Value that collects a flag of kvorum serve for package config.

@@ -75,7 +75,10 @@ func flagsOfProcess(pid int) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--pid: %w: pass the member's flags instead", err)
 	}
-	args := cmdutil.CommandLine(strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00"))
+	args := strings.Split(strings.TrimSuffix(string(line), "\x00"), "\x00")
+	if args[0] = cmdutil.InvokedAs(args[0]); args[0] != cmdutil.EtcdName {
+		args = args[1:]
+	}
 	if len(args) == 0 || args[0] != "serve" && args[0] != cmdutil.EtcdName {
 		return nil, fmt.Errorf("--pid: process %d is not a member: pass the member's flags", pid)
 	}

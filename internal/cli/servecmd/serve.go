@@ -10,6 +10,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/node/daemon"
+	"github.com/kvorum/kvorum/internal/util/buildinfo"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -41,6 +42,7 @@ The exit status is 2 if an address or the data directory cannot be used.`,
 		// Package config parses the flags, because it also reads the environment and the
 		// configuration file.
 		DisableFlagParsing: true,
+		Annotations:        cmdutil.Traits(cmdutil.RunsMember),
 		Args:               cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if slices.Contains(args, dryRunArgument) {
@@ -54,7 +56,7 @@ The exit status is 2 if an address or the data directory cannot be used.`,
 			case flags.Bool("help"):
 				return cmd.Help()
 			case flags.Bool("version"):
-				_, err := fmt.Fprintln(cmd.OutOrStdout(), daemon.ReadBuild().String())
+				_, err := fmt.Fprintln(cmd.OutOrStdout(), buildinfo.Read().String())
 				return err
 			}
 			member, err := config.NodeConfig(flags)
@@ -99,7 +101,7 @@ func runMember(cmd *cobra.Command, flags *config.Config, member *node.Config) er
 	if err != nil {
 		return flags.Explain(err)
 	}
-	member.Program.Commit = daemon.ReadBuild().Commit
+	member.Program.Commit = buildinfo.Read().Commit
 	if err := daemon.Run(cmd.Context(), flags, member, streamsOf(cmd)); err != nil {
 		return cmdutil.HintedError{Err: flags.Explain(err)} // client hints do not apply to a member
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/kvorum/kvorum/internal/recovery/inspect"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -41,6 +42,7 @@ func (f *giveUpFlags) add(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "print the plan, but change nothing")
 	cmd.Flags().StringVar(&f.configFile, "config-file", "",
 		"the member's configuration file, for its peer TLS, archive and wal-dir")
+	flagcheck.MarkPath(cmd.Flags(), "config-file")
 }
 
 // loadConfig reads --config-file, if it is set.
@@ -121,14 +123,16 @@ keeps exiting, use "kubectl debug"; see docs/operations/recovery/kubernetes.md.`
 		Example: `  kvorum set-aside /var/lib/kvorum/data
   kvorum set-aside /var/lib/kvorum/data --all
   kvorum set-aside /data --at-restart`,
-		Args: cmdutil.ExactArgs("DIRECTORY"),
-		RunE: c.run,
+		Annotations: cmdutil.Traits(cmdutil.CleansUp),
+		Args:        cmdutil.ExactArgs("DIRECTORY"),
+		RunE:        c.run,
 	}
 	c.add(cmd)
 	f := cmd.Flags()
 	f.BoolVar(&c.all, "all", false, "also move the logical clusters, for a restore of all stores")
 	f.BoolVar(&c.atRestart, "at-restart", false, "let the member move its data when it next starts")
 	f.StringVar(&c.walDir, "wal-dir", "", "the member's --wal-dir, unless --config-file has it")
+	flagcheck.MarkPath(f, "wal-dir")
 	return cmd
 }
 

@@ -12,7 +12,7 @@ import (
 
 // NewCheckCommand returns "kvorum check" and its subcommands.
 func NewCheckCommand() *cobra.Command {
-	return cmdutil.NewParentCommand("check", "Check production readiness and performance",
+	cmd := cmdutil.NewParentCommand("check", "Check production readiness and performance",
 		`Apply the production checklist, or compare disk, network or cluster performance with limits. The
 disk and network checks do not require a running member.`,
 		`  kvorum check production
@@ -21,6 +21,7 @@ disk and network checks do not require a running member.`,
   kvorum check perf --load m`,
 		newCheckDiskCommand(), newCheckNetworkCommand(), newCheckPerfCommand(),
 		newCheckConfigCommand(), newCheckContainerCommand(), newCheckProductionCommand())
+	return cmdutil.With(cmd, cmdutil.CleansUp)
 }
 
 // printVerdicts prints the table of measurements, followed by the result of each limit check.

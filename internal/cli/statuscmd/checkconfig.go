@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/util/envfile"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -35,6 +36,7 @@ Run the command on the member's machine, as the user of the service. The member 
 "kvorum status --can-stop" runs these checks on the installed file, and also reads the Raft log.`,
 		Example: `  kvorum check config /etc/kvorum/kvorum.yaml.new
   kvorum check config --env-file /etc/default/etcd -- etcd --data-dir /var/lib/etcd`,
+		Annotations: cmdutil.Traits(cmdutil.EmptyArguments),
 		Args: func(cmd *cobra.Command, args []string) error {
 			files, flags := splitAtDash(cmd, args)
 			if len(files) == 0 && (len(flags) > 0 || len(envFiles) > 0) {
@@ -80,6 +82,7 @@ Run the command on the member's machine, as the user of the service. The member 
 	output.Add(cmd)
 	cmd.Flags().StringArrayVar(&envFiles, "env-file", nil,
 		"file with the member's environment variables, as a systemd EnvironmentFile (repeatable)")
+	flagcheck.MarkPath(cmd.Flags(), "env-file")
 	return cmd
 }
 

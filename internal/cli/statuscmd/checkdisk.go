@@ -33,8 +33,9 @@ afterward. Run the check on the disk that will hold --data-dir, while no importa
 using that disk.`,
 		Example: `  kvorum check disk /var/lib/kvorum
   kvorum check disk /var/lib/kvorum --writes 20000 --limit 5ms -o json`,
-		Args: cmdutil.ExactArgs("DIRECTORY"),
-		RunE: c.run,
+		Annotations: cmdutil.Traits(cmdutil.PathArgument),
+		Args:        cmdutil.ExactArgs("DIRECTORY"),
+		RunE:        c.run,
 	}
 	c.output.Add(cmd)
 	// The default write size is that of a few small requests. At the default limit, a heartbeat

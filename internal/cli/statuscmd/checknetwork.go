@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/node/config"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
@@ -80,8 +81,13 @@ machine; it accepts connections until you press Ctrl-C.`,
 			if added.Hidden = f.Name != "config-file"; f.Kind == config.Bool {
 				added.NoOptDefVal = "true"
 			}
+			if added.Hidden {
+				// It keeps etcd's meaning, which package config checks.
+				flagcheck.AllowEmpty(cmd.Flags(), f.Name)
+			}
 		}
 	}
+	flagcheck.MarkPath(cmd.Flags(), "config-file")
 	return cmd
 }
 

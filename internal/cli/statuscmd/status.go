@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/clusterops"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -78,6 +79,7 @@ With --bundle, the exit status is 0 if the file was saved.`,
 	cmd.Flags().StringVar(&c.bundle, "bundle", "",
 		"save findings, versions, configuration, metrics and recent events to a JSON `FILE` for a "+
 			"bug report; it contains no keys, values or credentials")
+	flagcheck.MarkPath(cmd.Flags(), "bundle")
 	return cmd
 }
 

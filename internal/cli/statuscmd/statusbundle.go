@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/member/health"
-	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
+	"github.com/kvorum/kvorum/internal/util/buildinfo"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
@@ -32,7 +32,7 @@ func saveBundle(out io.Writer, path string, r *memberops.Assessment) error {
 			r.BundleErr)
 	}
 	b := statusBundle{
-		Created: time.Now().UTC(), ClientVersion: node.Version, Findings: r.Findings,
+		Created: time.Now().UTC(), ClientVersion: buildinfo.Version, Findings: r.Findings,
 		Facts: r.Facts, Members: r.Bundle,
 	}
 	for _, row := range r.Rows {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/hammer/runner"
-	"github.com/kvorum/kvorum/internal/node/daemon"
+	"github.com/kvorum/kvorum/internal/util/buildinfo"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -33,7 +33,8 @@ See docs/reference/hammer.md for the workloads, checks and faults.`,
   kvorum hammer --total 10000 --mix put --value-size 4KiB -o json
   kvorum hammer --profile kubernetes --nodes 1000,2000,5000 --duration 1m
   kvorum hammer --faults --verify --duration 1m --report report.html`,
-		Args: cobra.ArbitraryArgs,
+		Annotations: cmdutil.Traits(cmdutil.StopsItself),
+		Args:        cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			left := f.Arguments(args)
 			if hint := cmdutil.AsFlags(cmd, left, 0); hint != "" {
@@ -44,7 +45,7 @@ See docs/reference/hammer.md for the workloads, checks and faults.`,
 			}
 			ctx, stop := procgroup.NotifyHangup(cmd.Context())
 			defer stop()
-			return f.Run(ctx, daemon.ReadBuild().String(), cmd.OutOrStdout(), cmd.ErrOrStderr())
+			return f.Run(ctx, buildinfo.Read().String(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
 	f.Add(cmd)
@@ -65,7 +66,7 @@ comma-separated list of endpoints.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, stop := procgroup.NotifyHangup(cmd.Context())
 			defer stop()
-			return f.Run(ctx, daemon.ReadBuild().String(), args, cmd.OutOrStdout(),
+			return f.Run(ctx, buildinfo.Read().String(), args, cmd.OutOrStdout(),
 				cmd.ErrOrStderr())
 		},
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/ops/devcluster"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/recovery/inspect"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -39,12 +40,14 @@ subdirectory of --raft_data_dir.`,
 		Example: `  kvorum inspect /var/lib/kvorum/data
   kvorum inspect /var/lib/kvorum/data -o json
   kvorum inspect log /var/lib/kvorum/data --from 1000`,
-		Args: cmdutil.ExactArgs("DIRECTORY"),
-		RunE: cmdutil.Interruptible(c.run),
+		Annotations: cmdutil.Traits(cmdutil.PathArgument),
+		Args:        cmdutil.ExactArgs("DIRECTORY"),
+		RunE:        cmdutil.Interruptible(c.run),
 	}
 	c.output.Add(cmd)
 	cmd.Flags().StringVar(&c.walDir, "wal-dir", "",
 		"the member's --wal-dir, for etcd or if the Raft log has been moved")
+	flagcheck.MarkPath(cmd.Flags(), "wal-dir")
 	cmd.AddCommand(newInspectLogCommand(), newInspectStateCommand())
 	return cmd
 }
@@ -103,8 +106,9 @@ data are not shown. With -o json, each record is one line.`,
 		Example: `  kvorum inspect log /var/lib/kvorum/data
   kvorum inspect log /var/lib/kvorum/data --from 1000 --to 1010 -o json
   kvorum inspect log /var/lib/kvorum/data --all`,
-		Args: cmdutil.ExactArgs("DIRECTORY"),
-		RunE: cmdutil.Interruptible(c.run),
+		Annotations: cmdutil.Traits(cmdutil.PathArgument),
+		Args:        cmdutil.ExactArgs("DIRECTORY"),
+		RunE:        cmdutil.Interruptible(c.run),
 	}
 	c.output.Add(cmd)
 	cmd.Flags().Uint64Var(&c.from, "from", 0, "index of the first entry to list")
@@ -170,12 +174,14 @@ leases. Values are shown only by size. Compacted revisions that have not been ph
 yet are included. With -o json, each item is one line.`,
 		Example: `  kvorum inspect state /var/lib/kvorum/data
   kvorum inspect state /var/lib/kvorum/data --prefix config/ -o json`,
-		Args: cmdutil.ExactArgs("DIRECTORY"),
-		RunE: cmdutil.Interruptible(c.run),
+		Annotations: cmdutil.Traits(cmdutil.PathArgument),
+		Args:        cmdutil.ExactArgs("DIRECTORY"),
+		RunE:        cmdutil.Interruptible(c.run),
 	}
 	c.output.Add(cmd)
 	cmd.Flags().StringVar(&c.prefix, "prefix", "",
 		"list only keys with this prefix, and omit leases")
+	flagcheck.AllowEmpty(cmd.Flags(), "prefix")
 	return cmd
 }
 

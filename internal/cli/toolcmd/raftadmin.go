@@ -57,8 +57,9 @@ docs/reference/raftadmin.md for details.`,
   kvorum raftadmin --leader multi:///localhost:2379,localhost:22379 add_voter nodeC localhost:32380 0
   kvorum raftadmin --leader multi:///localhost:2379,localhost:22379 leadership_transfer
   kvorum raftadmin localhost:2379 state -o json`,
-		Args: raftadminArgs,
-		RunE: c.run,
+		Annotations: cmdutil.Traits(cmdutil.EmptyArguments, cmdutil.CleansUp),
+		Args:        raftadminArgs,
+		RunE:        c.run,
 	}
 	cmd.Flags().BoolVar(&c.leader, "leader", false,
 		"send the request to the leader, waiting for one if necessary")

@@ -11,9 +11,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
+	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/devcluster"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -54,6 +56,7 @@ with "raft" report the elections, votes, snapshots and membership changes.`,
   kvorum up start node2
   kvorum up partition leader
   kvorum up status`,
+		Annotations: cmdutil.Traits(cmdutil.StopsItself),
 		Args: func(cmd *cobra.Command, args []string) error {
 			if c.witness == devcluster.LocalWitness && len(args) == 1 { // --witness LOCATION
 				c.witness = args[0]
@@ -65,6 +68,7 @@ with "raft" report the elections, votes, snapshots and membership changes.`,
 	}
 	cmd.PersistentFlags().StringVar(&c.dir, "dir", devcluster.DefaultDir,
 		"directory that holds the cluster's configuration and data")
+	flagcheck.MarkPath(cmd.PersistentFlags(), "dir")
 	cmd.Flags().IntVar(&c.nodes, "nodes", 0,
 		fmt.Sprintf("number of members in a new cluster, 1 to %d (default %d)", devcluster.MaxNodes,
 			devcluster.DefaultNodes))
@@ -79,9 +83,12 @@ with "raft" report the elections, votes, snapshots and membership changes.`,
 			"runs until you pass --archive=")
 	cmd.Flags().StringVar(&c.archive.KeyFile, "archive-key", "",
 		"key file from age-keygen with which the archive is encrypted")
+	// An empty value discards the archive of an earlier run.
+	flagcheck.AllowEmpty(cmd.Flags(), "archive", "archive-key")
 	cmd.Flags().StringVar(&c.witness, "witness", "",
 		"run two members and a witness, optionally at this `location`: a directory or "+
 			"s3://BUCKET/PREFIX; remembered for later runs")
+	flagcheck.MarkPath(cmd.Flags(), "archive", "archive-key", "witness")
 	cmd.Flags().Lookup("witness").NoOptDefVal = devcluster.LocalWitness
 	cmd.Flags().BoolVar(&c.autopilot, "autopilot", true,
 		"let the members repair themselves and manage their quota; remembered for later runs")
@@ -91,6 +98,7 @@ with "raft" report the elections, votes, snapshots and membership changes.`,
 	}
 	cmd.AddCommand(newUpStatusCommand(&c.dir), newUpAddCommand(&c.dir), newUpRemoveCommand(&c.dir),
 		newUpPartitionCommand(&c.dir), newUpHealCommand(&c.dir))
+	cmd.SetFlagErrorFunc(explainMemberFlag)
 	return cmd
 }
 
@@ -337,4 +345,19 @@ func runUpRequest(
 		err = errors.Join(printStates(cmd.OutOrStdout(), output, res.Nodes), err)
 	}
 	return err
+}
+
+// explainMemberFlag is cmdutil.SuggestFlag, but also recognizes a member's flag.
+func explainMemberFlag(cmd *cobra.Command, err error) error {
+	return cmdutil.SuggestFlag(cmd, err, func(name string) string {
+		f := config.Lookup(name)
+		if cmd.Parent().HasParent() || f == nil { // the subcommands inherit this function
+			return ""
+		}
+		hint := "it is a flag of `kvorum serve`, which runs a single member"
+		if f.FitsAll() {
+			hint += "; " + f.Variables()[0] + "=... in the environment sets it for all members"
+		}
+		return hint
+	})
 }

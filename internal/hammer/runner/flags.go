@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/hammer/workload"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/devcluster"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
@@ -50,6 +51,7 @@ func (f *Flags) Add(cmd *cobra.Command) {
 	f.faults.add(cmd.Flags(), ProcessFaults, "the kvorum up cluster in --dir")
 	cmd.Flags().StringVar(&f.faults.dir, "dir", devcluster.DefaultDir,
 		"directory of the kvorum up cluster that --faults acts on")
+	flagcheck.MarkPath(cmd.Flags(), "dir")
 	f.addKeep(cmd.Flags())
 	f.profile.add(cmd.Flags(), 0)
 }
@@ -110,6 +112,7 @@ func (f *Flags) addLoad(flags *pflag.FlagSet) {
 		"record every response, check the history for consistency violations, and exit with "+
 			"status 3 if one is found")
 	flags.StringVar(&f.report, "report", "", "write an HTML report to this file")
+	flagcheck.MarkPath(flags, "report")
 	f.output = "text"
 	flags.VarP(format{&f.output}, "output", "o",
 		`output format: "text", "json" or "csv"`)

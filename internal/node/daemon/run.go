@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/local"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
+	"github.com/kvorum/kvorum/internal/util/buildinfo"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
@@ -62,7 +63,7 @@ func Run(ctx context.Context, flags *config.Config, cfg *node.Config, std Stream
 	}
 	logger.Info("starting a member",
 		append([]any{
-			"version", node.Version, "etcd-version", local.APIVersion, "go-version",
+			"version", buildinfo.Version, "etcd-version", local.APIVersion, "go-version",
 			runtime.Version(),
 		}, config.Describe(flags, cfg)...)...)
 	cfg.Server.Logger, cfg.StopMax = logger, shutdownTimeout

@@ -9,12 +9,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/ops/devcluster"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/usage"
-	"github.com/spf13/cobra"
 )
 
 // The defaults of the flags, and the environment variables that replace DefaultEndpoint.
@@ -61,6 +63,7 @@ func (f *Flags) AddSecurity(cmd *cobra.Command) {
 		"TLS client certificate file (env KVORUM_CERT or ETCDCTL_CERT)")
 	cmd.Flags().StringVar(&f.keyFile, "key", "",
 		"TLS client private key file (env KVORUM_KEY or ETCDCTL_KEY)")
+	flagcheck.MarkPath(cmd.Flags(), "cacert", "cert", "key")
 	cmd.Flags().BoolVar(&f.insecureSkipVerify, "insecure-skip-tls-verify", false,
 		"do not verify the members' TLS certificates (env KVORUM_INSECURE_SKIP_TLS_VERIFY or "+
 			"ETCDCTL_INSECURE_SKIP_TLS_VERIFY)")

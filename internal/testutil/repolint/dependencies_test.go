@@ -147,11 +147,11 @@ func TestPluginIsInstallable(t *testing.T) {
 	}
 	// The plugin imports internal packages, which differ between any two releases.
 	release := regexp.MustCompile(`(?m)^const Version = "(.+)"$`).
-		FindStringSubmatch(readFile(t, "internal/node/config.go"))
+		FindStringSubmatch(readFile(t, "internal/util/buildinfo/buildinfo.go"))
 	if release == nil {
-		t.Fatal("internal/node/config.go has no constant Version")
+		t.Fatal("internal/util/buildinfo/buildinfo.go has no constant Version")
 	}
 	if want := module + " v" + release[1]; !strings.Contains(text, "\t"+want+"\n") {
-		t.Errorf("%s must require %s, the version in internal/node/config.go", file, want)
+		t.Errorf("%s must require %s, the version in package buildinfo", file, want)
 	}
 }

@@ -1,12 +1,14 @@
-package daemon
+package buildinfo
 
 import (
 	"fmt"
 	"runtime"
 	"runtime/debug"
-
-	"github.com/kvorum/kvorum/internal/node"
 )
+
+// Version is the Kvorum version. It is independent of the etcd API version that a member reports in
+// its status.
+const Version = "0.9.0"
 
 // Build holds the version and build information of the binary.
 type Build struct {
@@ -17,10 +19,10 @@ type Build struct {
 	Arch    string `json:"arch"`
 }
 
-// ReadBuild returns the build information of the running binary.
-func ReadBuild() Build {
+// Read returns the build information of the running binary.
+func Read() Build {
 	v := Build{
-		Version: node.Version, Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH,
+		Version: Version, Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH,
 	}
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, s := range info.Settings {

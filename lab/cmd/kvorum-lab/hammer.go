@@ -13,9 +13,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/hammer/runner"
-	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/util/buildinfo"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/lab/faults"
@@ -34,14 +35,15 @@ skipped. After an error, the members' data and logs are kept.
 See docs/reference/hammer.md for the workloads, checks and faults.`,
 		Example: `  kvorum-lab hammer --faults --verify --duration 1m --report report.html
   kvorum-lab hammer --server ./etcd --member-flags=--unsafe-no-fsync --faults outage --verify`,
-		Args: cobra.ArbitraryArgs,
+		Annotations: cmdutil.Traits(cmdutil.StopsItself),
+		Args:        cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if left := f.Arguments(args); len(left) > 0 {
 				return usage.Errorf("unexpected argument %q", left[0])
 			}
 			ctx, stop := procgroup.NotifyHangup(cmd.Context())
 			defer stop()
-			return f.Run(ctx, daemon.ReadBuild().String(), cmd.OutOrStdout(), cmd.ErrOrStderr())
+			return f.Run(ctx, buildinfo.Read().String(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
 	f.AddForLab(cmd, lab)

@@ -41,7 +41,7 @@ func TestSystemOf(t *testing.T) {
 
 func runHammer(t *testing.T, args ...string) (output string, status int) {
 	var out strings.Builder
-	status = run(t.Context(), append([]string{"hammer"}, args...), nil, &out, &out)
+	status = lab.Run(t.Context(), append([]string{"hammer"}, args...), nil, &out, &out)
 	return out.String(), status
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/node/daemon"
+	"github.com/kvorum/kvorum/internal/util/buildinfo"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/lab/sim"
@@ -46,8 +46,9 @@ docs/internals/simulator.md for details.
 		Example: `  kvorum-lab sim --count 2000
   kvorum-lab sim --seed 17 --count 1 -v
   kvorum-lab sim --count 100 --mutant forgotten-vote`,
-		Args: cmdutil.ExactArgs(),
-		RunE: c.run,
+		Annotations: cmdutil.Traits(cmdutil.StopsItself),
+		Args:        cmdutil.ExactArgs(),
+		RunE:        c.run,
 	}
 	f := cmd.Flags()
 	f.Uint64Var(&c.options.Seed, "seed", 1, "first seed")
@@ -141,7 +142,7 @@ func (c *simCommand) showProgress(errOut io.Writer, start time.Time) (clear func
 // or, under go run, which omits that information, the checked-out commit. Other builds do not
 // consult git, because the working directory may be an unrelated repository.
 func sourceCommit(ctx context.Context) string {
-	if v := daemon.ReadBuild(); v.Commit != "" {
+	if v := buildinfo.Read(); v.Commit != "" {
 		return v.Commit
 	}
 	if self, err := os.Executable(); err != nil || !strings.Contains(self, "go-build") {

@@ -11,8 +11,8 @@ import (
 func runSim(t *testing.T, args ...string) (status int, out, errOut string) {
 	t.Helper()
 	var o, e bytes.Buffer
-	status = run(context.Background(), append([]string{"sim"}, args...), strings.NewReader(""), &o,
-		&e)
+	status = lab.Run(context.Background(), append([]string{"sim"}, args...),
+		strings.NewReader(""), &o, &e)
 	return status, o.String(), e.String()
 }
 

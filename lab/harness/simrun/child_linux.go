@@ -37,7 +37,7 @@ func (s Suite) simulate(t *testing.T, seed uint64, story string) {
 		w.Latency = []time.Duration{300e3, 2e6, 10e6}[rand.N(3)]
 		w.OnWrite = printLog
 		w.Install("kvorum", func(p *simos.Process) int {
-			return cli.RunUntilSignal(p.Args[1:], p.Stdin, p.Stdout, p.Stderr)
+			return cli.Kvorum.RunUntilSignal(p.Args[1:], p.Stdin, p.Stdout, p.Stderr)
 		})
 		w.Install("cp", Program(func(p *simos.Process) error {
 			return copyTree(filepath.Clean(p.Args[len(p.Args)-2]), p.Args[len(p.Args)-1])

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/session"
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -79,6 +80,7 @@ func (f *Flags) Add(flags *pflag.FlagSet) {
 			"changes are read")
 	flags.StringVar(&f.ArchiveKey, "archive-key", "",
 		"file that contains the key of an encrypted archive (default $"+archiveKeyVariable+")")
+	flagcheck.MarkPath(flags, "header-file", "archive", "archive-key")
 }
 
 func (f *Flags) check() error {

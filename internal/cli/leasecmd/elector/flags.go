@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -43,6 +44,7 @@ func (f *Flags) Add(to *pflag.FlagSet) {
 		"store the election in the Kubernetes cluster that this process runs in")
 	to.StringVar(&f.Kubeconfig, "kubeconfig", "", "kubeconfig `file` of the Kubernetes cluster "+
 		"that stores the election, if this process runs outside it (also KUBECONFIG)")
+	flagcheck.MarkPath(to, "kubeconfig")
 	to.StringVar(&f.Lock, "lock", leases, "Kubernetes resource that stores the election: "+
 		"`leases`, or endpoints to share an election with the old leader-elector during a "+
 		"migration")

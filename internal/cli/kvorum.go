@@ -1,0 +1,46 @@
+package cli
+
+import (
+	"os"
+	"slices"
+
+	"github.com/kvorum/kvorum/internal/cli/admincmd"
+	"github.com/kvorum/kvorum/internal/cli/backupcmd"
+	"github.com/kvorum/kvorum/internal/cli/keycmd"
+	"github.com/kvorum/kvorum/internal/cli/leasecmd"
+	"github.com/kvorum/kvorum/internal/cli/migratecmd"
+	"github.com/kvorum/kvorum/internal/cli/program"
+	"github.com/kvorum/kvorum/internal/cli/servecmd"
+	"github.com/kvorum/kvorum/internal/cli/statuscmd"
+	"github.com/kvorum/kvorum/internal/cli/toolcmd"
+	"github.com/kvorum/kvorum/internal/node/config"
+	"github.com/kvorum/kvorum/internal/node/daemon"
+)
+
+// Kvorum is the executable with all commands. The order of the groups is that of their common
+// commands in the help.
+var Kvorum = &program.Program{
+	Name:  "kvorum",
+	Short: "A strongly consistent, distributed key-value store",
+	Long: `Kvorum is a strongly consistent key-value store with the etcd v3 API and a REST API.
+Exit status: 1 no, 2 usage error, 4 unavailable, 5 denied; see "kvorum help exit-status".`,
+	Example: `  kvorum up
+  kvorum put greeting hello
+  kvorum get greeting
+  kvorum status`,
+	Commands: slices.Concat(toolcmd.Commands, servecmd.Commands, statuscmd.Commands,
+		keycmd.Commands, leasecmd.Commands, admincmd.Commands, backupcmd.Commands,
+		migratecmd.Commands),
+	IsMemberFlag: func(name string) bool { return config.Lookup(name) != nil },
+}
+
+// Main runs the command line of this process, and exits.
+func Main() {
+	if args := Kvorum.CommandLine(os.Args); Kvorum.RunsMember(args) {
+		if config.KernelTuning(args[1:], os.Environ()) {
+			daemon.RelaxTimers()
+		}
+		daemon.AbortOnPanic()
+	}
+	Kvorum.Main()
+}

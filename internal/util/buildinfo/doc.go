@@ -1,0 +1,2 @@
+// Package buildinfo reports the version of Kvorum and how the running binary was built.
+package buildinfo

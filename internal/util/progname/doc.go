@@ -1,0 +1,2 @@
+// Package progname adapts messages to the executable that prints them.
+package progname
