@@ -74,7 +74,7 @@ generate: ## regenerate the references in docs/, testdata/deps and the Kubernete
 	$(GO) test ./cmd/kvorum -run TestCommandsAreDocumented -count=1 -args -write-docs
 	$(GO) test ./internal/node/config -run TestFlagsAreDocumented -count=1 -args -write-docs
 	$(GO) test ./internal/telemetry/metrics -run TestMetricsAreDocumented -count=1 -args -write-docs
-	$(GO) test ./internal/member/health -run TestFindingsAreDocumented -count=1 -args -write-docs
+	$(GO) test ./internal/cluster/health -run TestFindingsAreDocumented -count=1 -args -write-docs
 	$(GO) test ./internal/util/level -run TestLevelsAreDocumented -count=1 -args -write-docs
 	cd kubernetes/chart && $(GO) test -count=1 -run TestManifest . -args -write
 

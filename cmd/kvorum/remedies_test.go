@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/cluster/health"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
 	"github.com/kvorum/kvorum/internal/util/textutil"
@@ -251,7 +251,7 @@ func (c *securedCluster) runAllCommands() {
 	expect(t, 0, c.as("root", "cluster create shop --client-name=shop --machines=n0"))
 	facts := c.facts(1)
 	observed := []health.Observation{{Code: "from_a_later_release"}}
-	sources, _ := filepath.Glob("../../internal/member/health/*.go")
+	sources, _ := filepath.Glob("../../internal/cluster/health/*.go")
 	for _, path := range sources {
 		text, err := os.ReadFile(path)
 		must(t)(nil, err)

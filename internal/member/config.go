@@ -26,7 +26,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/member/space"
 	"github.com/kvorum/kvorum/internal/raft/sizing"
-	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/internal/raft/voting"
 	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica"
@@ -293,7 +293,7 @@ func (c Config) validate(first bool) error {
 // accepted, because a cluster that grows by --join starts with one.
 func (c Config) validateWitness() error {
 	if n := len(c.InitialCluster); c.Witness != "" && c.Join == nil && n > 1 &&
-		!witnessctl.IsUseful(n) {
+		!voting.IsWitnessUseful(n) {
 		return usage.Errorf("a witness breaks ties between 2 or 4 members, but the initial "+
 			"cluster has %d: remove --witness, or change the number of members", n)
 	}

@@ -1,12 +1,11 @@
 package node
 
-
 import (
 	"runtime"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/cluster/health"
 	"github.com/kvorum/kvorum/internal/member"
-	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/member/peerrpc"
 	"github.com/kvorum/kvorum/internal/telemetry/diagnostics"
@@ -17,7 +16,7 @@ import (
 // credentials, so it has neither the server log nor the slow requests.
 type bundlePart struct {
 	Name          string                 `json:"name"`
-	buildinfo.Version       string                 `json:"version"`
+	Version       string                 `json:"version"`
 	Commit        string                 `json:"commit,omitempty"`
 	Platform      string                 `json:"platform"`
 	CPUs          int                    `json:"cpus,omitempty"`
@@ -44,7 +43,7 @@ type bundleEvent struct {
 func (d *servers) bundleReporter(cfg *Config, member *member.Server) peerrpc.Reporter {
 	return func([]byte) (_ any, err error) {
 		part := bundlePart{
-			Name: cfg.Server.Name, Version: Version, Commit: cfg.Program.Commit,
+			Name: cfg.Server.Name, Version: buildinfo.Version, Commit: cfg.Program.Commit,
 			Platform:      runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH,
 			Started:       d.diagnostics.Began.UTC(),
 			Configuration: cfg.Flags, Autopilot: member.Monitor.AutopilotView(),

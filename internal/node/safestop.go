@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/cluster/health"
 	"github.com/kvorum/kvorum/internal/lifecycle"
-	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
 

@@ -48,9 +48,7 @@ func NewCompactCommand() *cobra.Command {
 			}, nil
 		},
 	}
-	cmdutil.InsteadOfFlag(cmd, "physical",
-		"omit it, and then run kvorum defrag, which waits until the revisions are deleted")
-	return cluster.Add(c.Command("compact REVISION", "Compact the history before a revision",
+	cmd := cluster.Add(c.Command("compact REVISION", "Compact the history before a revision",
 		`Discard the history before REVISION. Older revisions can no longer be read; the current value of
 every key is kept.
 
@@ -59,6 +57,9 @@ deleted or overwritten up to REVISION. To keep a copy of them, first run "kvorum
 
 To find the current revision, run "kvorum status -o json".`,
 		"  kvorum compact 1000\n  kvorum compact 1000 --cluster a", "REVISION"))
+	cmdutil.InsteadOfFlag(cmd, "physical",
+		"omit it, and then run kvorum defrag, which waits until the revisions are deleted")
+	return cmd
 }
 
 // NewDefragCommand returns "kvorum defrag".
@@ -88,12 +89,13 @@ func NewDefragCommand() *cobra.Command {
 			return res, nil
 		},
 	}
-	cmdutil.InsteadOfFlag(cmd, "cluster", "omit it; all members are defragmented")
-	return c.Command("defrag", "Reclaim the space of compacted revisions on all members",
+	cmd := c.Command("defrag", "Reclaim the space of compacted revisions on all members",
 		`Wait until every member has removed the compacted revisions from its database files.
 Kvorum members also do this automatically after a compaction, and keep serving requests meanwhile.
 A large database may need a longer --timeout.`,
 		"  kvorum defrag")
+	cmdutil.InsteadOfFlag(cmd, "cluster", "omit it; all members are defragmented")
+	return cmd
 }
 
 // NewHashKVCommand returns "kvorum hashkv".

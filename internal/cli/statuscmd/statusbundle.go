@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/cluster/health"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/util/buildinfo"
 	"github.com/kvorum/kvorum/internal/util/textutil"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/internal/raft/voting"
 )
 
 // maxBackupLag is the age of a change that is not archived at which the backup counts as failing.
@@ -298,8 +298,8 @@ func (s Store) checkWitness() []Observation {
 		return []Observation{{Code: SingleCopy}}
 	case w.Engaged:
 		return []Observation{{Code: WitnessEngaged}}
-	case w.State == witnessctl.Suspended:
-		return when(witnessctl.IsUseful(intendedVoters), WitnessPending, "the witness is added "+
+	case w.State == voting.WitnessSuspended:
+		return when(voting.IsWitnessUseful(intendedVoters), WitnessPending, "the witness is added "+
 			"once the new member has become a voter: wait before you stop a member")
 	}
 	return nil
@@ -311,12 +311,12 @@ func (s Store) checkWitnessUse(m Member) (all []Observation) {
 		own = *m.Witness
 	}
 	switch leaders := s.Witness(); {
-	case own.Problem != "" && own.State == "unknown", own.Problem == witnessctl.NotAddedYet:
+	case own.Problem != "" && own.State == "unknown", own.Problem == voting.WitnessNotAddedYet:
 		all = one(WitnessPending, "member "+m.label()+": "+own.Problem)
 	case own.Problem != "":
 		all = one(WitnessUnusable, own.Problem)
 	// Release 0.2.0 reports no problem for a witness that is pending or unknown.
-	case own.State == witnessctl.Pending, own.State == "unknown",
+	case own.State == voting.WitnessPending, own.State == "unknown",
 		leaders != nil && leaders.ID != "" && m.votes() && own.ID != leaders.ID:
 		all = one(WitnessPending, "member "+m.label()+" cannot use the witness yet: wait "+
 			"before you stop a member")

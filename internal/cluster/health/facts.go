@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/internal/raft/voting"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 )
 
@@ -221,7 +221,7 @@ func (m *Member) Redact() {
 // HideLocations replaces the texts that can show where the archive and the witness are.
 func (m *Member) HideLocations(problem, witnessLocation string) {
 	hide := func(text *string) {
-		if *text != "" && *text != witnessctl.NotAddedYet { // that text selects a code
+		if *text != "" && *text != voting.WitnessNotAddedYet { // that text selects a code
 			*text = problem
 		}
 	}

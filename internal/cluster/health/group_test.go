@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/internal/raft/voting"
 )
 
 func TestTwoDeadMachinesAreOneCause(t *testing.T) {
@@ -101,7 +101,7 @@ func TestRedactHidesLocations(t *testing.T) {
 		m.Archive = &memberspb.Archive{Problem: "/mnt"}
 		m.Witness = &memberspb.Witness{Location: "/mnt", Problem: "/mnt", Note: "/mnt"}
 		s.Members[1].Observe(Observation{Code: WitnessUnusable, Detail: "/mnt"})
-		s.Members[2].Witness = &memberspb.Witness{Problem: witnessctl.NotAddedYet}
+		s.Members[2].Witness = &memberspb.Witness{Problem: voting.WitnessNotAddedYet}
 	}
 	want := codesOf(Assess(f).Findings)
 	f.Redact()

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/raft/quorum"
+	"github.com/kvorum/kvorum/internal/raft/voting"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
@@ -178,7 +178,7 @@ func (s Store) withWitness(votes, voters int, usable bool) (have, need int) {
 			votes++
 		}
 	}
-	return votes, quorum.Size(voters)
+	return votes, voting.Quorum(voters)
 }
 
 // reachableVotes counts the votes that the store has now.

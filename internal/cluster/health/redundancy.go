@@ -7,8 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kvorum/kvorum/internal/raft/quorum"
-	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/internal/raft/voting"
 )
 
 // minZones is the number of zones with which a store can survive the loss of any one.
@@ -18,12 +17,12 @@ const minZones = 3
 // suggest. Other findings cover a store that is changing, lacks a member or has a witness.
 func (s Store) checkRedundancy() []Observation {
 	unsettled := s.Changing || s.any(func(m Member) bool { return !m.Running || m.Joining })
-	if w := s.Witness(); unsettled || w != nil && w.State != witnessctl.Removed {
+	if w := s.Witness(); unsettled || w != nil && w.State != voting.WitnessRemoved {
 		return nil
 	}
 	n := s.count(Member.votes)
 	return append(s.checkZones(), when(n > 0 && n%2 == 0, EvenVoters,
-		fmt.Sprintf("the quorum is %d of %d", quorum.Size(n), n))...)
+		fmt.Sprintf("the quorum is %d of %d", voting.Quorum(n), n))...)
 }
 
 func (s Store) checkZones() []Observation {
@@ -41,7 +40,7 @@ func (s Store) checkZones() []Observation {
 	}
 	maps.DeleteFunc(zones, func(_, zone string) bool { return zone == "" })
 	available := len(slices.Compact(slices.Sorted(maps.Values(zones))))
-	if min(available, total) < minZones || total-len(voters[crowded]) >= quorum.Size(total) {
+	if min(available, total) < minZones || total-len(voters[crowded]) >= voting.Quorum(total) {
 		return nil
 	}
 	slices.Sort(voters[crowded])

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/quorum"
+	"github.com/kvorum/kvorum/internal/raft/voting"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -71,10 +72,10 @@ func (k Manager) mayAdd(learner bool) error {
 		return nil
 	}
 	voters, started := votersOf(k.MemberTable().Rows, 0)
-	if !learner && started < quorum.Size(voters+1) && (started != 1 || voters != 1) {
+	if !learner && started < voting.Quorum(voters+1) && (started != 1 || voters != 1) {
 		return ErrNotEnoughStarted
 	}
-	if voters > 1 && k.connected() < quorum.Size(voters+1) {
+	if voters > 1 && k.connected() < voting.Quorum(voters+1) {
 		return ErrUnhealthy
 	}
 	return nil
@@ -88,14 +89,14 @@ func (k Manager) mayRemove(id group.MemberID) error {
 		return nil
 	}
 	voters, started := votersOf(table.Rows, id)
-	if started < quorum.Size(voters) {
+	if started < voting.Quorum(voters) {
 		return ErrNotEnoughStarted
 	}
 	if id != k.ID() && k.ConnectedSince(id).IsZero() {
 		return nil // the member is down, so it is not part of the active quorum
 	}
 	all, _ := votersOf(table.Rows, 0)
-	if k.connected()-1 < quorum.Size(all-1) {
+	if k.connected()-1 < voting.Quorum(all-1) {
 		return ErrUnhealthy
 	}
 	return nil
@@ -126,7 +127,7 @@ func (k Manager) mayPromote(ctx context.Context, id group.MemberID) error {
 		return ErrLearnerNotReady
 	case found && !m.IsManualLearner():
 		return store.ErrMemberNotLearner // it is listed as a voter, and is promoted automatically
-	case k.StrictReconfig && started+1 < quorum.Size(voters+1):
+	case k.StrictReconfig && started+1 < voting.Quorum(voters+1):
 		return ErrNotEnoughStarted
 	}
 	return nil

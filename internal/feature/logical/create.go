@@ -14,7 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/member"
-	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/internal/raft/voting"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/wait"
@@ -105,7 +105,8 @@ func (s *service) Create(stream clusterspb.Clusters_CreateServer) (err error) {
 
 // awaitWitness reports whether a new cluster has a witness that all members can use.
 func (c *creation) awaitWitness(ctx context.Context, e *Entry) (ok bool) {
-	if witnessctl.IsUseful(len(e.Machines)) && c.roster.hasWitness() && c.roster.atSettingsLevel() {
+	if voting.IsWitnessUseful(len(e.Machines)) && c.roster.hasWitness() &&
+		c.roster.atSettingsLevel() {
 		_, ok = c.roster.await(ctx, e, witnessTimeout, func(e *Entry, all []*machineStatus) bool {
 			return !slices.ContainsFunc(all, func(s *machineStatus) bool {
 				return e.uses(s.name) && !s.Clusters[e.ID].Witnessed

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
+	"github.com/kvorum/kvorum/internal/cluster/health"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/member/health"
 	"github.com/kvorum/kvorum/replica/group"
 )
 

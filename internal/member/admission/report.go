@@ -3,7 +3,7 @@ package admission
 import (
 	"time"
 
-	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/cluster/health"
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/raft/quorum"
+	"github.com/kvorum/kvorum/internal/raft/voting"
 	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/group"
@@ -113,7 +113,7 @@ func (l LossyLinks) successors(voters []store.Member, leader string) (ids []grou
 		reached := slices.DeleteFunc(slices.Clone(voters), func(b store.Member) bool {
 			return slices.Contains(l[a], b.Name) || slices.Contains(l[b.Name], a)
 		})
-		return len(reached) >= quorum.Size(len(voters))
+		return len(reached) >= voting.Quorum(len(voters))
 	}
 	if reachesQuorum(leader) {
 		return nil

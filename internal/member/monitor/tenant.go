@@ -3,8 +3,8 @@ package monitor
 import (
 	"context"
 
+	"github.com/kvorum/kvorum/internal/cluster/health"
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/member/health"
 )
 
 // Withheld replaces a text that could show the machine's paths or resources to a tenant.

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
-	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/cluster/health"
 )
 
 // Cluster is a logical cluster in the output of -o json. IDs are hexadecimal.

@@ -22,7 +22,7 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
-	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/internal/raft/voting"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -427,7 +427,7 @@ func probeReady(ctx context.Context, conn *client.Client, quorum bool) error {
 			switch w, _ := memberspb.WitnessOf(s); {
 			case s.Leader == 0:
 				return errors.New("the member has no leader")
-			case w.State == witnessctl.Pending && (w.Problem == "" || !isUpgraded(s)):
+			case w.State == voting.WitnessPending && (w.Problem == "" || !isUpgraded(s)):
 				return errors.New("the witness has not been added")
 			}
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
-	"github.com/kvorum/kvorum/internal/raft/quorum"
+	"github.com/kvorum/kvorum/internal/raft/voting"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
@@ -77,7 +77,7 @@ func (c *Cluster) checkRoomToGrow(members []string) error {
 		}
 		connected = max(connected, len(members)-missing)
 	}
-	need := quorum.Size(len(members) + 1)
+	need := voting.Quorum(len(members) + 1)
 	if len(members) <= 1 || len(states) == 0 || connected >= need {
 		return nil
 	}

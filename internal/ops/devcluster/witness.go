@@ -7,7 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client/memberspb"
-	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/internal/raft/voting"
 	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/witness"
@@ -28,7 +28,7 @@ func (c Config) withWitness(isNew bool) (_ Config, err error) {
 	if isNew && c.Nodes == 0 {
 		c.Nodes = witnessNodes
 	}
-	if c.Nodes != 0 && !witnessctl.IsUseful(c.Nodes) {
+	if c.Nodes != 0 && !voting.IsWitnessUseful(c.Nodes) {
 		return c, usage.Errorf("--witness breaks ties between 2 or 4 members, not %d: change or "+
 			"omit --nodes", c.Nodes)
 	}
@@ -45,7 +45,7 @@ func (l *layout) setWitness(dir, location string) error {
 	if location == "" || location == l.Witness {
 		return nil
 	}
-	if n := len(l.present()); !witnessctl.IsUseful(n) {
+	if n := len(l.present()); !voting.IsWitnessUseful(n) {
 		return usage.Errorf("--witness breaks ties between 2 or 4 members, but the cluster in %s "+
 			"has %d: start another cluster with --dir", dir, n)
 	}

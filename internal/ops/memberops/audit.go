@@ -3,7 +3,7 @@ package memberops
 import (
 	"strings"
 
-	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/cluster/health"
 )
 
 // AuditLine names the responding members that may not write an audit log although another member

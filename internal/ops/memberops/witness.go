@@ -3,7 +3,7 @@ package memberops
 import (
 	"fmt"
 
-	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/cluster/health"
 )
 
 // WitnessLines describes the witness and its problems. It returns nil if there is no witness.

@@ -101,9 +101,6 @@ func (c Checker) Check(
 		"respond: start or remove them first", ErrUnhealthy, names)
 }
 
-// Size returns the number of votes that form a quorum of n voters, including a witness.
-func Size(n int) int { return n/2 + 1 }
-
 // After returns the voters and the witness that follow from applying r to now.
 func After(now group.Configuration, r group.Reconfiguration) group.Configuration {
 	voters := slices.DeleteFunc(slices.Concat(now.Voters, r.Add), func(id group.MemberID) bool {

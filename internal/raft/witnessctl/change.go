@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/raft/quorum"
+	"github.com/kvorum/kvorum/internal/raft/voting"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
@@ -135,7 +136,7 @@ func (c *Controller) changeOnce(ctx context.Context, a Action, location string) 
 		return Setting{}, rejected("the cluster has no witness: add one first")
 	case a == Remove:
 		return c.remove(ctx, state)
-	case !IsUseful(voters):
+	case !voting.IsWitnessUseful(voters):
 		return Setting{}, rejected("%w", errVoters(voters))
 	}
 	return c.install(ctx, state, location, location)

@@ -138,6 +138,3 @@ func (c *Controller) localLocation(s Setting) string {
 	}
 	return s.Location
 }
-
-// IsUseful reports whether a witness helps a group with this number of voters.
-func IsUseful(voters int) bool { return voters == 2 || voters == 4 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/kvorum/kvorum/internal/raft/voting"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -61,7 +62,7 @@ func (c *Controller) model(s State) (_ *Controller, theirs *Setting, expected bo
 	if model != nil {
 		theirs = model.cfg.Group.State().Setting
 	}
-	useful := IsUseful(voters) && IsUseful(len(s.Config.Voters))
+	useful := voting.IsWitnessUseful(voters) && voting.IsWitnessUseful(len(s.Config.Voters))
 	return model, theirs, useful && theirs != nil && theirs.ID != 0
 }
 

@@ -3,6 +3,7 @@ package witnessctl
 import (
 	"testing"
 
+	"github.com/kvorum/kvorum/internal/raft/voting"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -27,7 +28,7 @@ func TestWitnessIsPendingOnceTheModelHasOne(t *testing.T) {
 			t.Errorf("%d voters, and a root without a witness: %+v", len(voters), st)
 		}
 		root.state.Setting = &Setting{ID: 7}
-		if st, _ := c.Status(); (st.State == Pending) != (len(voters) == 2) {
+		if st, _ := c.Status(); (st.State == voting.WitnessPending) != (len(voters) == 2) {
 			t.Errorf("%d voters, and a root with a witness: %+v", len(voters), st)
 		}
 		size--

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/kvorum/kvorum/internal/raft/quorum"
+	"github.com/kvorum/kvorum/internal/raft/voting"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -13,7 +14,7 @@ import (
 // separate change, a group that is left with one member and a lost witness would have no quorum.
 func Adjust(config group.Configuration, r replica.Reconfiguration) replica.Reconfiguration {
 	voters := len(quorum.After(config, r).Voters)
-	if config.Witness != 0 && voters > 0 && !IsUseful(voters) {
+	if config.Witness != 0 && voters > 0 && !voting.IsWitnessUseful(voters) {
 		r.RemoveWitness = config.Witness
 	}
 	return r
@@ -68,7 +69,7 @@ func (c *Controller) expectedLocation(
 	case expected:
 		err = model.checkRecord(ctx, theirs.ID)
 		return theirs.Location, model.localLocation(*theirs), err
-	case c.cfg.Model != nil || !IsUseful(len(s.Config.Voters)):
+	case c.cfg.Model != nil || !voting.IsWitnessUseful(len(s.Config.Voters)):
 		return "", "", nil
 	case s.Setting == nil:
 		return c.cfg.Location, c.cfg.Location, nil

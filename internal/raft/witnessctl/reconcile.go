@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/raft/voting"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -54,7 +55,7 @@ func (c *Controller) Settle(ctx context.Context) {
 // isDue reports whether this member should change the configuration. Any member with --witness
 // adds the first witness, because the leader may run without the flag.
 func (c *Controller) isDue(s State, r *replica.Member) bool {
-	useful, now := IsUseful(len(s.Config.Voters)), r.Leadership()
+	useful, now := voting.IsWitnessUseful(len(s.Config.Voters)), r.Leadership()
 	switch {
 	case !s.Supported || s.Config.IsJoint() || now.Leader == 0:
 		return false

@@ -4,23 +4,10 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/kvorum/kvorum/internal/raft/voting"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 )
-
-// The states of a witness that does not vote. Those of one that votes are the names of
-// replica.WitnessStatus.Health.
-const (
-	// Pending means that a witness is requested but has not been added.
-	Pending = "pending"
-	// Suspended means that the number of voters is neither two nor four.
-	Suspended = "suspended"
-	// Removed means that the witness was removed, but this member still runs with --witness.
-	Removed = "removed"
-)
-
-// NotAddedYet is the Status.Problem of a witness that is Pending although nothing has failed.
-const NotAddedYet = "the witness has not been added yet: wait before you stop a member"
 
 // Status is one member's view of the witness.
 type Status struct {
@@ -61,18 +48,18 @@ func (c *Controller) Status() (st Status, ok bool) {
 	c.mu.Lock()
 	setupErr := c.setupErr
 	c.mu.Unlock()
-	st.State = Pending
+	st.State = voting.WitnessPending
 	switch voters := len(s.Config.Voters); {
 	case s.Setting != nil && !has && !expected:
-		st.State = Removed
-	case !IsUseful(voters):
-		st.State = Suspended
+		st.State = voting.WitnessRemoved
+	case !voting.IsWitnessUseful(voters):
+		st.State = voting.WitnessSuspended
 	case !s.Supported:
 		st.Problem = errUnsupported.Error()
 	case setupErr != nil:
 		st.Problem = setupErr.Error()
 	default:
-		st.Problem = NotAddedYet
+		st.Problem = voting.WitnessNotAddedYet
 	}
 	return st, true
 }
@@ -107,7 +94,7 @@ func (c *Controller) note() string {
 	case s.Setting != nil && !has:
 		return "ignoring --witness because the witness was removed: remove the flag, or add a " +
 			"witness again"
-	case !IsUseful(voters):
+	case !voting.IsWitnessUseful(voters):
 		return fmt.Sprintf("the witness is suspended until the cluster has 2 or 4 voting "+
 			"members; it has %d", voters)
 	case !has || c.cfg.Location == "" || c.cfg.Location == c.localLocation(*s.Setting):

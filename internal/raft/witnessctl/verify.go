@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/raft/voting"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/core"
 )
@@ -40,7 +41,8 @@ func (c *Controller) Verify() error {
 func (c *Controller) verify() error {
 	// The location of a suspended witness may still hold those of other groups; see Follow.
 	status, _ := c.Status()
-	if status.Health != replica.WitnessHealthy && (status.State != Suspended || !c.Exists()) {
+	if status.Health != replica.WitnessHealthy &&
+		(status.State != voting.WitnessSuspended || !c.Exists()) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), verifyTimeout)

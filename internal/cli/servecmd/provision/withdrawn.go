@@ -6,7 +6,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/cluster/health"
 	"github.com/kvorum/kvorum/internal/util/secret"
 )
 

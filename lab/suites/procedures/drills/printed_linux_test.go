@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/member/health"
+	"github.com/kvorum/kvorum/internal/cluster/health"
 )
 
 // This file lets a drill run the next steps that a command prints.
