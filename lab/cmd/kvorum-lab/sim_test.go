@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+
+	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 )
 
 func runSim(t *testing.T, args ...string) (status int, out, errOut string) {
@@ -70,7 +72,7 @@ func TestSimUsageErrors(t *testing.T) {
 		{"--count", "0"}, {"--members", "10"}, {"--mutant", "no-such"}, {"--store", "disk"},
 		{"extra"}, {"--sed", "1"},
 	} {
-		if status, _, errOut := runSim(t, args...); status != exitUsage ||
+		if status, _, errOut := runSim(t, args...); status != cmdutil.ExitUsage ||
 			strings.Count(errOut, "\n") != 1 {
 			t.Errorf("%q: status %d, %q", args, status, errOut)
 		}
