@@ -193,7 +193,7 @@ func TestOnlyTestsImportTestutil(t *testing.T) {
 // TestExamplesStandAlone checks that an example can be copied out of the repository.
 func TestExamplesStandAlone(t *testing.T) {
 	for dir, targets := range importGraph(t) {
-		if !within(dir, "examples") || dir == "examples" {
+		if !within(dir, "examples") {
 			continue
 		}
 		example := "examples/" + strings.Split(dir, "/")[1]

@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/kvorum/kvorum/internal/testutil/testrun"
 )
 
 func frontPage(t *testing.T) string {
@@ -22,7 +20,6 @@ func frontPage(t *testing.T) string {
 // TestFrontPageCommands runs the commands in the repository's README. This test is itself a part of
 // "make test", so that command only prints its recipe here.
 func TestFrontPageCommands(t *testing.T) {
-	testrun.RequireE2E(t)
 	if testing.Short() {
 		t.Skip("starts a cluster")
 	}
@@ -45,7 +42,6 @@ func TestFrontPageCommands(t *testing.T) {
 }
 
 func TestFrontPageProgramCompiles(t *testing.T) {
-	testrun.RequireE2E(t)
 	const header = `package main
 
 import ("encoding/json"; "flag"; "io"; "log"; "github.com/kvorum/kvorum/host")

@@ -27,7 +27,6 @@ const (
 // The build cache is of no use at another path, so only the full run compiles. The usual run stops
 // after the go command has resolved all imports and embedded files.
 func TestInstallFromGit(t *testing.T) {
-	testrun.RequireE2E(t)
 	if runtime.GOOS == "windows" {
 		t.Skip("the result does not depend on the platform")
 	}

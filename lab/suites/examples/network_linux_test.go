@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 		println(err.Error())
 		os.Exit(1)
 	}
-	os.Exit(m.Run())
+	os.Exit(runInExamples(m))
 }
 
 func raiseLoopback() error {

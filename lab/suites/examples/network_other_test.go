@@ -4,6 +4,7 @@ package examples
 
 import (
 	"context"
+	"os"
 	"os/exec"
 	"testing"
 )
@@ -14,3 +15,5 @@ func inNetwork(_ context.Context, t *testing.T, _ string) *exec.Cmd {
 	t.Skip("SKIPPED: cannot create a network namespace")
 	return nil
 }
+
+func TestMain(m *testing.M) { os.Exit(runInExamples(m)) }

@@ -73,7 +73,6 @@ func script(all []step) string {
 // TestREADMEs runs the commands in the READMEs from the repository root, with kvorum and a fake
 // docker on the PATH. Paths below /tmp are redirected to a temporary directory.
 func TestREADMEs(t *testing.T) {
-	testrun.RequireE2E(t)
 	if testing.Short() {
 		t.Skip("starts many processes")
 	}
@@ -138,8 +137,7 @@ if ./kvorum.sh get --prefix /kvorum-check-perf/ | grep over; then exit 1; fi
 	})
 	t.Run("load on the cluster", func(t *testing.T) {
 		if !*checkPerf {
-			t.Skip("takes a minute; run with go test ./examples -run TestREADMEs/load -args " +
-				"-check-perf")
+			t.Skip("takes a minute; run with -run TestREADMEs/load -args -check-perf")
 		}
 		page, err := os.ReadFile("cluster/README.md")
 		if err != nil {

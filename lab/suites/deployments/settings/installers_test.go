@@ -1,4 +1,4 @@
-package installers
+package settings
 
 import (
 	"crypto/rand"
@@ -115,7 +115,7 @@ func (r row) input(t *testing.T) config.Input {
 	must(t, err)
 	in := config.Input{Dialect: config.Etcd, Environment: environment.Pairs}
 	if r.Manifest != "" {
-		pod, err := migratecmd.FromManifest("/", filepath.Join("../../..", r.Manifest))
+		pod, err := migratecmd.FromManifest("/", filepath.Join("../../../..", r.Manifest))
 		must(t, err)
 		in.Arguments = pod.Arguments
 	}
