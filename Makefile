@@ -10,6 +10,10 @@ MKDOCS ?= mkdocs
 # compiler and the linker would spend a fifth of their time on garbage collection.
 TEST_FLAGS = -vet=off -p $$(($$(getconf _NPROCESSORS_ONLN) + 2)) \
 	-toolexec='env GOGC=off GOMEMLIMIT=1500MiB'
+# Debug information takes a fifth of the time to compile and link, and "go test" discards it.
+GCFLAGS ?= -gcflags=all=-dwarf=false
+test test-quick lint: export GOFLAGS := $(shell $(GO) env GOFLAGS) $(GCFLAGS)
+test test-quick lint: export CGO_ENABLED ?= 0
 # The packages whose tests run quickly with -short.
 QUICK_PACKAGES = ./client/... ./replica/core ./replica/group ./replica/transport \
 	./internal/util/... ./internal/raft/... ./internal/kv/... ./internal/cluster/... \

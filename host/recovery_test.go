@@ -24,6 +24,7 @@ import (
 	"github.com/kvorum/kvorum/host"
 	"github.com/kvorum/kvorum/host/hostpb"
 	"github.com/kvorum/kvorum/internal/testutil/faultfs"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -200,6 +201,7 @@ func TestForceNewClusterOnLearner(t *testing.T) {
 
 // TestLearnersAreLeftBehind covers a learner that has run for long, and two that have no data yet.
 func TestLearnersAreLeftBehind(t *testing.T) {
+	testrun.RequireE2E(t)
 	t.Parallel()
 	runDisaster(t, func(t *testing.T, d disaster) {
 		a, join := d.start("a", host.Config{Bootstrap: true}), []string{"a:1"}

@@ -173,6 +173,7 @@ func checkAlarms(t *testing.T, all []alarm) (rung int) {
 // TestTimersAndSubscriptionsUnderFaults sets timers and follows the events during failovers,
 // partitions, crashes, restarts, and replacements, which receive a snapshot.
 func TestTimersAndSubscriptionsUnderFaults(t *testing.T) {
+	testrun.RequireE2E(t)
 	t.Parallel()
 	for kind, state := range alarmKinds {
 		for seed := range testrun.Size[uint64](1, 12) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/host"
 	"github.com/kvorum/kvorum/host/hosttest"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 )
 
 // journal is a program that appends a line to its text for each command.
@@ -193,6 +194,7 @@ func (g *journals) wantNotServing(name string, want error) {
 }
 
 func TestVersionRisesWhenAllMembersSupportIt(t *testing.T) {
+	testrun.RequireE2E(t)
 	t.Parallel()
 	eachJournalKind(t, func(t *testing.T, g *journals) {
 		g.runAll(journalAt(1), "a", "b", "c")

@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/host"
 	"github.com/kvorum/kvorum/host/hostclient"
 	"github.com/kvorum/kvorum/host/hostpb"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -115,6 +116,7 @@ func (g *journals) isolate(name string) {
 }
 
 func TestEveryCallEndsWithinItsBound(t *testing.T) {
+	testrun.RequireE2E(t)
 	t.Parallel()
 	const deadline, slack = 3 * time.Second, 500 * time.Millisecond
 	for state, enter := range troubledMembers {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/cli/statuscmd"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 )
 
 func TestCheckDiskForReal(t *testing.T) {
@@ -38,6 +39,7 @@ func TestCheckDiskForReal(t *testing.T) {
 
 // TestCheckNetworkForReal measures the latency to a real check network --listen.
 func TestCheckNetworkForReal(t *testing.T) {
+	testrun.RequireE2E(t)
 	address := freeAddress(t)
 	ctx, stop := context.WithCancel(t.Context())
 	out := newLineBuffer()

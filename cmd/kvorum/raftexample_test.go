@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 )
 
 // shell runs the commands of docs/reference/raftexample.md. It runs curl unchanged, starts
@@ -267,6 +268,7 @@ func TestRaftexampleClusterAfterSingleMember(t *testing.T) {
 }
 
 func TestRaftexampleFlags(t *testing.T) {
+	testrun.RequireE2E(t)
 	t.Chdir(t.TempDir())
 	for line, want := range map[string]string{
 		"--id 2":                            "position in --cluster, between 1 and 1",

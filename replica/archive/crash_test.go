@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -114,6 +115,7 @@ func writeArchive(t *testing.T, store Store, m *member, entries int) Status {
 // recorder starts. Everything reported as archived must be restorable, the archive must verify, and
 // recording must catch up afterward.
 func TestCrashAtEveryChange(t *testing.T) {
+	testrun.RequireE2E(t)
 	const entries = mergeCount + 10
 	crashes := 0
 	for _, made := range []bool{false, true} {

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -119,6 +120,7 @@ func TestBaseSnapshotOnFullDisk(t *testing.T) {
 // TestIncompleteSnapshotsAreRemoved checks that a killed member's partial base snapshot is removed
 // by the next writer, even on a full disk, and by Prune.
 func TestIncompleteSnapshotsAreRemoved(t *testing.T) {
+	testrun.RequireE2E(t)
 	store, m := newMemory(), &member{first: 1}
 	proposeRandom(m, 3)
 	synctest.Test(t, func(t *testing.T) {

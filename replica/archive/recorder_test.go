@@ -54,6 +54,7 @@ type seen struct {
 // TestEveryPointIsRestorable repeatedly kills the recorder and makes the store unavailable, and
 // then restores by index, label and time.
 func TestEveryPointIsRestorable(t *testing.T) {
+	testrun.RequireE2E(t)
 	for seed := range testrun.Size[uint64](1, 3) {
 		synctest.Test(t, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 21))

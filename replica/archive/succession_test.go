@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -189,6 +190,7 @@ func TestFollowerIgnoresOtherGroup(t *testing.T) {
 // TestPausedGroupReclaimsItsArchive lets a restored group take the archive over, and keep running
 // while the original returns.
 func TestPausedGroupReclaimsItsArchive(t *testing.T) {
+	testrun.RequireE2E(t)
 	for name, c := range map[string]struct {
 		fence    bool
 		pause    time.Duration

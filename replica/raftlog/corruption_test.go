@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 )
 
 // smallLog returns an open log with three segments, one of them recycled, and every record type. It
@@ -76,6 +78,7 @@ func forEachFlip(t *testing.T, fs *vfs.MemFS, f func(flipped *vfs.MemFS, seq uin
 // does the same after a process kill. Each corruption must be reported with its location or be
 // harmless. No entry may be lost silently.
 func TestEveryFlippedByteAfterCloseIsFound(t *testing.T) {
+	testrun.RequireE2E(t)
 	fs, l, _ := smallLog(t)
 	mustAppend(t, l, Batch{Entries: testEntries(70, 71, 3)}) // Close syncs it
 	state, err := describe(l)
@@ -87,6 +90,7 @@ func TestEveryFlippedByteAfterCloseIsFound(t *testing.T) {
 }
 
 func TestEveryFlippedByteAfterKillIsFound(t *testing.T) {
+	testrun.RequireE2E(t)
 	fs, l, state := smallLog(t)
 	if err := l.Mark(); err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -169,6 +170,7 @@ func TestQuickRestartIsReported(t *testing.T) {
 }
 
 func TestRunningPeerIsNotReported(t *testing.T) {
+	testrun.RequireE2E(t)
 	const roundTrip = 30 * time.Millisecond
 	for name, fault := range map[string]func(*watched){
 		"connections are dropped": func(w *watched) { w.out.drop(0, nil); w.in.drop(0, nil) },

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/mem"
 
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -113,6 +114,7 @@ func never() int { return 0 }
 // TestBrokenStreamResumes checks that the receiver reads one continuous snapshot across broken
 // streams, and that acknowledged chunks are not resent.
 func TestBrokenStreamResumes(t *testing.T) {
+	testrun.RequireE2E(t)
 	const size = 40 << 20
 	for name, after := range map[string]int{
 		"soon": 300_000, "periodically": 5 << 20, "near the end": size - 1<<20,

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 )
 
 // healthyStore has a voter for each letter, with that letter as its name and ID. The first leads.
@@ -74,6 +75,7 @@ func TestReplacementIsAdvisedOnlyWithAQuorum(t *testing.T) {
 // TestCanStopMatchesANaiveCount enumerates the states of a logical cluster's members. With -short,
 // it checks a seeded sample of about 100 states of each size.
 func TestCanStopMatchesANaiveCount(t *testing.T) {
+	testrun.RequireE2E(t)
 	root, random := healthyStore("", "abcde"), rand.New(rand.NewPCG(1, 1))
 	for size, total := 1, len(faults); size <= 4; size, total = size+1, total*len(faults) {
 		for n := range total {

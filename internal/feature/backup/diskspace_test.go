@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -123,6 +124,7 @@ func outliveDisks(t *testing.T, rng *rand.Rand) {
 }
 
 func TestArchiveGetsAGapBeforeTheDiskIsFull(t *testing.T) {
+	testrun.RequireE2E(t)
 	t.Parallel()
 	const diskBytes, valueBytes = 12 << 20, 128 << 10
 	to := newOutageStore(t)

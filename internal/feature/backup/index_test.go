@@ -28,6 +28,7 @@ import (
 	"github.com/kvorum/kvorum/internal/ops/subtree"
 	"github.com/kvorum/kvorum/internal/storage/historyindex"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -208,6 +209,7 @@ func (q *pastQuery) run(ctx context.Context, s historyindex.Store) (lines []stri
 // TestIndexMatchesTheStore compares reads of the index with the same reads before the compactions.
 // The seeds alternate between the kinds of key index, and between the places of the latest times.
 func TestIndexMatchesTheStore(t *testing.T) {
+	testrun.RequireE2E(t)
 	t.Parallel()
 	for seed := range *indexSeeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {

@@ -22,6 +22,7 @@ import (
 	"github.com/kvorum/kvorum/internal/ops/subtree"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -328,6 +329,7 @@ func (m *pastModel) restore(to archive.Store) {
 // TestPastMatchesModel checks reads at a moment, lists of changes and undos, through compactions,
 // concurrent writers and a restore to an earlier revision.
 func TestPastMatchesModel(t *testing.T) {
+	testrun.RequireE2E(t)
 	t.Parallel()
 	for seed := range *pastSeeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {

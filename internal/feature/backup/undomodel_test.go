@@ -35,6 +35,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/space"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -399,6 +400,7 @@ func (m *undoModel) finish(args []string, out string, before, want map[string]st
 // TestUndoMatchesModel runs "kvorum undo" with quotas, autopilot and wrong clocks, interrupts it at
 // any request, and compacts the history. The printed command must still lead to the model's keys.
 func TestUndoMatchesModel(t *testing.T) {
+	testrun.RequireE2E(t)
 	t.Parallel()
 	for seed := range *undoSeeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {

@@ -29,6 +29,7 @@ var floodCount = flag.Int("floods", testrun.Size(24, 1000), "number of generated
 // TestGeneratedFloods checks the guarantees of the manual. Each seed draws a cluster, its contents,
 // and one to three floods. Replay a seed with -floods=SEED -run 'TestGeneratedFloods/^SEED$'.
 func TestGeneratedFloods(t *testing.T) {
+	testrun.RequireE2E(t)
 	for seed := 1; seed <= *floodCount; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { newWorld(t, seed).runFloods() })

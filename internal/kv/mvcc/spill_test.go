@@ -153,6 +153,7 @@ func openWithLeases(t *testing.T, db pebbledb.DB, opts Options) (s *State, lease
 // TestSpillChangesNoResult compares a State with one that has its whole index in memory. It reads
 // and restarts between any steps of spilling, merging, pruning and summarizing.
 func TestSpillChangesNoResult(t *testing.T) {
+	testrun.RequireE2E(t)
 	reached := make(map[string]int)
 	count := func(what string, happened bool) {
 		reached[what] += 0 // lists a case that never happens, too

@@ -8,9 +8,12 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 )
 
 func TestSmallStoreKeepsSmallMemTables(t *testing.T) {
+	testrun.RequireE2E(t)
 	const largest, bytesPerSecond = 4 << 20, 200 << 10
 	incompressible := func(key string) string { return markedValue(key)[:4<<10] }
 	repeated := func(string) string { return strings.Repeat("v", 64<<10) }

@@ -35,6 +35,7 @@ var storageSeeds = flag.Uint64("storage-seeds", testrun.Size[uint64](3, 32),
 // scrub must find whatever corruption anything else finds. The seed does not determine the timing
 // of the background work.
 func TestProductionStorage(t *testing.T) {
+	testrun.RequireE2E(t)
 	reached := map[string]int{}
 	for seed := range *storageSeeds {
 		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {

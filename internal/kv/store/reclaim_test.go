@@ -15,6 +15,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
 )
 
@@ -116,6 +117,7 @@ func fileContains(t *testing.T, fs vfs.FS, path, text string) bool {
 // TestReclaimErasesDespiteLongReads opens each kind of read at each step of erasing a secret.
 // Reclaim must not succeed while a file has the secret, and must succeed once the read has ended.
 func TestReclaimErasesDespiteLongReads(t *testing.T) {
+	testrun.RequireE2E(t)
 	const secret = "Zq8xK2vN7pL4wR9tY3mB6cF1hJ5gD0sA"
 	reads := map[string]func(*testing.T, *Store) io.Closer{
 		"snapshot": func(t *testing.T, s *Store) io.Closer {

@@ -172,6 +172,7 @@ func (r *spaceRun) indexResult() error {
 // the store must keep running and a reserve must remain. A job that was denied must complete once
 // there is space.
 func TestJobsOnANearlyFullDisk(t *testing.T) {
+	testrun.RequireE2E(t)
 	const minFreeBytes, ampleBytes = 400 << 10, 12 << 20
 	for _, j := range spaceJobs {
 		t.Run(j.name, func(t *testing.T) {

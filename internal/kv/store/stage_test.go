@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -185,6 +186,7 @@ func TestPartialSnapshotIsRemovedAtStart(t *testing.T) {
 
 // TestSnapshotOfSeveralTables stages a snapshot that is larger than stageTableBytes.
 func TestSnapshotOfSeveralTables(t *testing.T) {
+	testrun.RequireE2E(t)
 	fs := vfs.NewMem()
 	to := mustCreate(t, testOptions(fs))
 	defer mustClose(t, to)

@@ -11,12 +11,15 @@ import (
 
 	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/authpb"
+
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 )
 
 // TestBoltBalancesEverySize has bbolt modify files of many sizes as etcd would: insert, update,
 // delete from both ends and from the middle, empty a bucket, and defragment. Long keys produce deep
 // trees from few pairs, so the sizes repeatedly cross the boundary to another level.
 func TestBoltBalancesEverySize(t *testing.T) {
+	testrun.RequireE2E(t)
 	for _, c := range []struct{ keyBytes, valueBytes, most, step int }{
 		{17, 0, 300, 23}, {17, 3000, 380, 11}, {17, 900, 1100, 61}, {17, 9000, 260, 13},
 		{900, 10, 90, 1}, {1500, 2500, 60, 1}, {5000, 100, 40, 1}, {maxKeyBytes, 1, 12, 1},

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 )
 
 func TestMemoryBudgetIsValidated(t *testing.T) {
@@ -48,6 +49,7 @@ func rangeThroughGateway(t *testing.T, url string, req *pb.RangeRequest) *pb.Ran
 // TestRangeLargerThanTheBudget reads ranges whose responses exceed the 12 MiB that a member with
 // the smallest budget has for them.
 func TestRangeLargerThanTheBudget(t *testing.T) {
+	testrun.RequireE2E(t)
 	const keys = 16
 	ctx, limit := bounded(t), debug.SetMemoryLimit(-1)
 	clients := listen(t)
@@ -126,6 +128,7 @@ func TestRangeLargerThanTheBudget(t *testing.T) {
 
 // TestLargeRangeOutlastsRoleChange changes a role while a client has not read most of its response.
 func TestLargeRangeOutlastsRoleChange(t *testing.T) {
+	testrun.RequireE2E(t)
 	const keys = 32 // more than the sockets buffer
 	ctx := bounded(t)
 	m, cfg := openSingle(t)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/kvorum/kvorum"
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
@@ -121,6 +122,7 @@ func TestJoinThroughAPeerRespectsAuthentication(t *testing.T) {
 }
 
 func TestAutopilotWithoutClientURLs(t *testing.T) {
+	testrun.RequireE2E(t)
 	t.Parallel()
 	ctx, must := bounded(t), checker(t)
 	var members []*kvorum.Member
@@ -153,6 +155,7 @@ func TestAutopilotWithoutClientURLs(t *testing.T) {
 
 // TestCorruptDatabase starts a corrupt member alone, and then with a peer that can repair it.
 func TestCorruptDatabase(t *testing.T) {
+	testrun.RequireE2E(t)
 	t.Parallel()
 	ctx, must, first := bounded(t), checker(t), peerOnly(t, "a")
 	a, second := openReady(t, first), peerOnly(t, "b", first.InitialCluster["a"]...)

@@ -12,11 +12,13 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // TestRemovalFailsNoWrite removes the running leader while a client writes through all members.
 func TestRemovalFailsNoWrite(t *testing.T) {
+	testrun.RequireE2E(t)
 	t.Parallel()
 	ctx := bounded(t)
 	cluster, members := map[string][]string{}, map[uint64]*kvorum.Member{}

@@ -1,8 +1,8 @@
 // Package testrun decides which tests of the main module run, and how they share the machine.
 //
 //   - End-to-end tests run whole clusters or programs over real sockets, and wait for real
-//     timeouts. "go test ./..." skips them, and "make suite NAME=test-e2e" and every CI run
-//     include them; see [RequireE2E].
+//     timeouts. "go test ./..." skips them, and the scenarios that compute for several seconds.
+//     "make suite NAME=test-e2e" and every CI run include both; see [RequireE2E].
 //   - The slowest tests, seeds and rounds run only if KVORUM_TEST_FULL is set, as
 //     "make suite NAME=test-full" and ".ci/run --full" do. Every suite keeps a bounded part in the
 //     ordinary run; see [RequireFull] and [Size].

@@ -13,6 +13,6 @@ func RequireE2E(t testing.TB) {
 	t.Helper()
 	selected := flag.Lookup("test.run").Value.String() != ""
 	if os.Getenv(e2eVariable) == "" && !IsFull() && !selected {
-		t.Skip("end-to-end test; set " + e2eVariable + "=1 or run make suite NAME=test-e2e")
+		t.Skip("long test; set " + e2eVariable + "=1 or run make suite NAME=test-e2e")
 	}
 }
