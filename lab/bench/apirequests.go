@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -88,7 +90,7 @@ func (s *session) startAPILoads(
 ) (loads []*apiLoad, stop func(), err error) {
 	version := output(ctx, "", os.Getenv(apiServerVariable), "--version")
 	s.measured.Facts.APIServer = strings.TrimPrefix(version, "Kubernetes v")
-	beds, err := s.startForKubernetes(ctx, s.subjects)
+	beds, err := s.startForKubernetes(ctx)
 	if err != nil {
 		return nil, func() {}, err
 	}
@@ -181,7 +183,7 @@ func measureIdle(
 	errs := make([]error, len(loads))
 	var all sync.WaitGroup
 	for i, l := range loads {
-		all.Go(func() { errs[i] = l.addCPU(&run[l.name].idle, d, func() { pause(ctx, d) }) })
+		all.Go(func() { errs[i] = l.addCPU(&run[l.name].idle, d, func() { wait.For(ctx, d) }) })
 	}
 	all.Wait()
 	return errors.Join(append(errs, ctx.Err())...)
@@ -214,20 +216,20 @@ func (l *apiLoad) start(ctx context.Context, local bool) error {
 func (l *apiLoad) prepareRequests(ctx context.Context) (err error) {
 	ctx, l.endWatch = context.WithCancel(ctx)
 	for i := range apiConfigMaps {
-		err = errors.Join(err, l.server.create(ctx, "configmaps", fmt.Sprint("map-", i), ""))
+		err = errors.Join(err, l.server.Create(ctx, "configmaps", fmt.Sprint("map-", i), ""))
 	}
 	const secrets = namespacePath + "secrets?resourceVersion=0"
-	if err := errors.Join(err, l.server.await(ctx, secrets, "SecretList")); err != nil {
+	if err := errors.Join(err, l.server.Await(ctx, secrets, "SecretList")); err != nil {
 		return err
 	}
-	watch, err := l.server.send(ctx, http.MethodGet, secrets+"&watch=1&timeoutSeconds=86400", "")
+	watch, err := l.server.Send(ctx, http.MethodGet, secrets+"&watch=1&timeoutSeconds=86400", "")
 	l.secrets = json.NewDecoder(watch)
 	return err
 }
 
 func (l *apiLoad) stop() {
 	if l.server != nil {
-		l.server.stop()
+		l.server.Close()
 	}
 }
 
@@ -237,11 +239,11 @@ func (l *apiLoad) sendForASecond(ctx context.Context, seed uint64, r *apiRun) er
 	defer cancel()
 	defer context.AfterFunc(ctx, l.endWatch)()
 	read := func(path string) func() error {
-		return func() error { return l.server.expect(ctx, namespacePath+path, `"map-0"`) }
+		return func() error { return l.server.Expect(ctx, namespacePath+path, `"map-0"`) }
 	}
 	create := func() error { // the name carries the send time to the watcher
 		name := fmt.Sprint(time.Now().UnixNano(), "-", strconv.FormatUint(rand.Uint64(), 36))
-		return l.server.create(ctx, "secrets", name, "")
+		return l.server.Create(ctx, "secrets", name, "")
 	}
 	var errs [5]error
 	errs[0] = l.addCPU(&r.busy, time.Second, func() {
@@ -316,7 +318,7 @@ func (l *apiLoad) addCPU(u *cpuUse, d time.Duration, work func()) error {
 }
 
 func (l *apiLoad) cpu() (u cpuUse, err error) {
-	u.api, err = processCPU(l.server.process.Pid)
+	u.api, err = processCPU(l.server.PID())
 	for _, m := range l.bed.Members {
 		cpu, memberErr := processCPU(m.PID())
 		u.members, err = u.members+cpu, errors.Join(err, memberErr)

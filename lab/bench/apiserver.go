@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -12,10 +15,17 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/lab/harness/kube"
 )
 
 // Parameters of the benchmarks through a Kubernetes API server.
 const (
+	// apiServerVariable names the environment variable with the path of kube-apiserver.
+	apiServerVariable = "KUBE_APISERVER_BIN"
+	namespacePath     = kube.DefaultNamespace
+
 	apiPods = 50_000
 	// apiKills is the number of failovers in a run. A write is abandoned after apiWriteTimeout, so
 	// that the pause is not that of one request that the dead leader has lost.
@@ -28,6 +38,40 @@ const (
 	apiPauseMetric = "pause when the leader's process is killed, ms"
 )
 
+// apiServer adds the benchmark's workloads to an API server.
+type apiServer struct{ *kube.APIServer }
+
+// startAPIServer starts an API server on a testbed with TLS. The caller must close it.
+func (b *testbed) startAPIServer(ctx context.Context, endpoints []string) (*apiServer, error) {
+	program := os.Getenv(apiServerVariable)
+	if program == "" {
+		return nil, fmt.Errorf("set %s to the path of kube-apiserver, or run "+
+			"\"make suite NAME=bench-kube\"", apiServerVariable)
+	}
+	addresses, err := procs.FreePorts(1)
+	if err != nil {
+		return nil, err
+	}
+	host, port, _ := net.SplitHostPort(addresses[0])
+	dir := filepath.Join(b.dir, "api-"+port)
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return nil, err
+	}
+	a, err := kube.Start(ctx, panicking{}, kube.Config{
+		Program: program, Dir: dir, Port: port, Advertise: "192.0.2.1",
+		Storage: []string{"https://" + strings.Join(endpoints, ",https://")},
+		Flags: []string{
+			"--etcd-cafile=" + b.CA.File, "--etcd-certfile=" + b.Certificate.Cert,
+			"--etcd-keyfile=" + b.Certificate.Key, "--bind-address=" + host,
+			"--disable-admission-plugins=ServiceAccount",
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &apiServer{a}, nil
+}
+
 func apiStartupMetric(pods int) string { return fmt.Sprintf("startup with %d pods, s", pods) }
 
 // measureAPIServer records what the users of Kubernetes wait for.
@@ -37,7 +81,7 @@ func measureAPIServer(ctx context.Context, s *session) error {
 			return err
 		}
 	}
-	beds, err := s.startForKubernetes(ctx, s.subjects)
+	beds, err := s.startForKubernetes(ctx)
 	if err != nil {
 		return err
 	}
@@ -74,10 +118,10 @@ func (s *session) compareAPIFailover(ctx context.Context, beds testbeds) error {
 			if err != nil {
 				return err
 			}
-			defer a.stop()
+			defer a.Close()
 			servers[name] = append(servers[name], a)
 		}
-		if err := servers[name][0].create(ctx, "pods", apiPodName(0), pod); err != nil {
+		if err := servers[name][0].Create(ctx, "pods", apiPodName(0), pod); err != nil {
 			return err
 		}
 	}
@@ -111,8 +155,8 @@ func (b *testbed) measureAPIFailover(
 
 // killLeaderUnder returns the time until the API server can write again, and restarts the member.
 func (b *testbed) killLeaderUnder(ctx context.Context, a *apiServer) (time.Duration, error) {
-	pause(ctx, apiReconnect)
-	leader, err := findLeader(ctx, b.Endpoints(), b.certs.dialOptions()...)
+	wait.For(ctx, apiReconnect)
+	leader, err := findLeader(ctx, b.Endpoints(), b.dialOptions()...)
 	if err != nil {
 		return 0, err
 	}
@@ -130,7 +174,7 @@ func (a *apiServer) createAny(ctx context.Context, resource string) (name string
 	for ctx.Err() == nil {
 		name = strconv.FormatUint(rand.Uint64(), 36)
 		try, cancel := context.WithTimeout(ctx, apiWriteTimeout)
-		err := a.create(try, resource, name, "")
+		err := a.Create(try, resource, name, "")
 		if cancel(); err == nil {
 			break
 		}
@@ -140,11 +184,11 @@ func (a *apiServer) createAny(ctx context.Context, resource string) (name string
 
 // checkReadAfterWrite runs until ctx is done, or a list lacks an acknowledged write.
 func checkReadAfterWrite(ctx context.Context, writer, reader *apiServer) (lists int, err error) {
-	for ; ctx.Err() == nil; pause(ctx, time.Second/apiWriteRate) {
+	for ; ctx.Err() == nil; wait.For(ctx, time.Second/apiWriteRate) {
 		name := writer.createAny(ctx, "configmaps")
-		for ; ctx.Err() == nil; pause(ctx, apiPollInterval) {
-			err := reader.expect(ctx, namespacePath+"configmaps", strconv.Quote(name))
-			if errors.Is(err, errMissing) {
+		for ; ctx.Err() == nil; wait.For(ctx, kube.PollInterval) {
+			err := reader.Expect(ctx, namespacePath+"configmaps", strconv.Quote(name))
+			if errors.Is(err, kube.ErrMissing) {
 				return lists, err
 			} else if err == nil {
 				lists++
@@ -206,11 +250,11 @@ func (b *testbed) measureAPIStartup(ctx context.Context, pods int) (time.Duratio
 	if err != nil {
 		return 0, err
 	}
-	defer a.stop()
+	defer a.Close()
 	// Until its cache is filled, the API server rejects a list with a label selector.
-	err = a.await(ctx, namespacePath+"pods?resourceVersion=0&labelSelector=absent", "PodList")
+	err = a.Await(ctx, namespacePath+"pods?resourceVersion=0&labelSelector=absent", "PodList")
 	took := time.Since(began)
 	last := apiPodName(pods - 1)
 	return took, errors.Join(err,
-		a.expect(ctx, namespacePath+"pods/"+last+"?resourceVersion=0", last))
+		a.Expect(ctx, namespacePath+"pods/"+last+"?resourceVersion=0", last))
 }

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kvorum/kvorum/lab/harness/kube"
 )
 
 const (
@@ -35,7 +37,7 @@ func (t *verbTarget) podPath() string { return namespacePath + "pods/" + t.name 
 
 // call sends a request whose response is the pod.
 func (t *verbTarget) call(ctx context.Context, method, path, mediaType, body string) (err error) {
-	t.pod, err = readAll(t.sendAs(ctx, method, path, mediaType, body))
+	t.pod, err = kube.ReadAll(t.SendAs(ctx, method, path, mediaType, body))
 	return err
 }
 
@@ -46,36 +48,36 @@ var apiVerbs = []struct {
 	prepare, run func(context.Context, *verbTarget) error
 }{
 	{name: "create", run: func(ctx context.Context, t *verbTarget) error {
-		return t.call(ctx, http.MethodPost, namespacePath+"pods", jsonType, fmt.Sprintf(
+		return t.call(ctx, http.MethodPost, namespacePath+"pods", kube.JSONType, fmt.Sprintf(
 			`{"metadata":{"name":%q,"labels":{"step":"created"}},"spec":%s}`, t.name, podSpec("1")))
 	}},
 	{name: "get", run: func(ctx context.Context, t *verbTarget) error {
-		return t.expect(ctx, t.podPath(), t.name)
+		return t.Expect(ctx, t.podPath(), t.name)
 	}},
 	{name: "list", run: func(ctx context.Context, t *verbTarget) error {
-		return t.expect(ctx, namespacePath+"pods?limit=500", t.name)
+		return t.Expect(ctx, namespacePath+"pods?limit=500", t.name)
 	}},
 	{name: "update", run: func(ctx context.Context, t *verbTarget) error {
 		changed := strings.Replace(t.pod, `"step":"created"`, `"step":"updated"`, 1)
-		return t.call(ctx, http.MethodPut, t.podPath(), jsonType, changed)
+		return t.call(ctx, http.MethodPut, t.podPath(), kube.JSONType, changed)
 	}},
 	{name: "patch", run: func(ctx context.Context, t *verbTarget) error {
-		return t.call(ctx, http.MethodPatch, t.podPath(), mergePatchType,
+		return t.call(ctx, http.MethodPatch, t.podPath(), kube.MergePatchType,
 			`{"metadata":{"labels":{"step":"patched"}}}`)
 	}},
 	{name: "apply", run: func(ctx context.Context, t *verbTarget) error {
-		return t.call(ctx, http.MethodPatch, t.podPath()+"?fieldManager=bench", applyPatchType,
+		return t.call(ctx, http.MethodPatch, t.podPath()+"?fieldManager=bench", kube.ApplyPatchType,
 			`{"apiVersion":"v1","kind":"Pod","metadata":{"labels":{"applied":"yes"}}}`)
 	}},
 	{name: "watch a patch", prepare: openWatch, run: awaitPatch},
 	{name: "delete", run: func(ctx context.Context, t *verbTarget) error {
-		return t.call(ctx, http.MethodDelete, t.podPath(), jsonType, "")
+		return t.call(ctx, http.MethodDelete, t.podPath(), kube.JSONType, "")
 	}},
 	{
 		name: fmt.Sprintf("delete a collection of %d", apiCollection),
 		prepare: func(ctx context.Context, t *verbTarget) (err error) {
 			for i := range apiCollection {
-				_, createErr := readAll(t.send(ctx, http.MethodPost, namespacePath+"configmaps",
+				_, createErr := kube.ReadAll(t.Send(ctx, http.MethodPost, namespacePath+"configmaps",
 					fmt.Sprintf(`{"metadata":{"name":"%s-%d","labels":{"of":%[1]q}}}`, t.name, i)))
 				err = errors.Join(err, createErr)
 			}
@@ -83,13 +85,13 @@ var apiVerbs = []struct {
 		},
 		run: func(ctx context.Context, t *verbTarget) error {
 			path := namespacePath + "configmaps?labelSelector=of=" + t.name
-			return t.call(ctx, http.MethodDelete, path, jsonType, "")
+			return t.call(ctx, http.MethodDelete, path, kube.JSONType, "")
 		},
 	},
 	{
 		name: fmt.Sprintf("list %d uncached Events", apiEvents),
 		run: func(ctx context.Context, t *verbTarget) error {
-			return t.expect(ctx, namespacePath+"events", fmt.Sprint("event-", apiEvents-1))
+			return t.Expect(ctx, namespacePath+"events", fmt.Sprint("event-", apiEvents-1))
 		},
 	},
 }
@@ -97,7 +99,7 @@ var apiVerbs = []struct {
 // openWatch waits for the first event of a watch. Kubernetes 1.38 starts a watch at the next tick
 // of a 100 ms timer, so timing that would show only how early in the period the other verbs end.
 func openWatch(ctx context.Context, t *verbTarget) error {
-	watch, err := t.send(ctx, http.MethodGet, namespacePath+"pods?watch=1", "")
+	watch, err := t.Send(ctx, http.MethodGet, namespacePath+"pods?watch=1", "")
 	if err != nil {
 		return err
 	}
@@ -109,7 +111,7 @@ func openWatch(ctx context.Context, t *verbTarget) error {
 // awaitPatch changes the pod, and waits until its watch has reported the change.
 func awaitPatch(ctx context.Context, t *verbTarget) error {
 	defer t.watch.Close()
-	err := t.call(ctx, http.MethodPatch, t.podPath(), mergePatchType,
+	err := t.call(ctx, http.MethodPatch, t.podPath(), kube.MergePatchType,
 		`{"metadata":{"labels":{"step":"watched"}}}`)
 	var event json.RawMessage
 	for err == nil && !strings.Contains(string(event), `"step":"watched"`) {
@@ -129,7 +131,7 @@ func measureAPIVerbs(ctx context.Context, s *session) error {
 		`"reason":"Pulled","message":"The container image is already present on the machine"`
 	for _, l := range loads {
 		for i := range apiEvents {
-			if err := l.server.create(ctx, "events", fmt.Sprint("event-", i), event); err != nil {
+			if err := l.server.Create(ctx, "events", fmt.Sprint("event-", i), event); err != nil {
 				return err
 			}
 		}
@@ -185,7 +187,7 @@ func (l *apiLoad) sendVerbsForASecond(
 	written := make(chan error, 1)
 	go func() {
 		written <- scatter(seed, apiWriteRate, new([]time.Duration), func() error {
-			return l.server.create(ctx, "secrets", strconv.FormatUint(rand.Uint64(), 36), "")
+			return l.server.Create(ctx, "secrets", strconv.FormatUint(rand.Uint64(), 36), "")
 		})
 	}()
 	var err error

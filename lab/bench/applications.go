@@ -10,7 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/util/wait"
-	"github.com/kvorum/kvorum/lab/bench/rpc"
+	"github.com/kvorum/kvorum/lab/load/rpc"
 )
 
 const (

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -35,15 +36,8 @@ const (
 // measureBudget checks that Kvorum stays within its memory budget. It fails if any request fails.
 // etcd has no such setting, so it is not measured.
 func measureBudget(ctx context.Context, s *session) error {
-	i := slices.IndexFunc(s.subjects, func(sub subject) bool { return sub.name == kvorumName })
-	if i < 0 {
-		return nil
-	}
-	sub := s.subjects[i]
-	sub.system.Extra = append([]string{
-		fmt.Sprintf("--memory-budget=%dMiB", budgetMiB),
-		fmt.Sprintf("--snapshot-send-rate=%d", budgetSendRate),
-	}, sub.system.Extra...)
+	sub := withFlags(s.tools.subject, fmt.Sprintf("--memory-budget=%dMiB", budgetMiB),
+		fmt.Sprintf("--snapshot-send-rate=%d", budgetSendRate))
 	s.progress.step("memory budget: starting kvorum and writing the keys")
 	b, err := s.start(ctx, sub, conditions{tls: true})
 	if err != nil {
@@ -81,14 +75,14 @@ func (b *testbed) stressMemory(ctx context.Context, p *progress) error {
 	if err != nil {
 		return err
 	}
-	leader, err := dial(endpoints[0], b.certs.dialOptions()...)
+	leader, err := dial(endpoints[0], b.dialOptions()...)
 	if err != nil {
 		return err
 	}
 	defer leader.Close()
 	voters := *b.Cluster // the workload must not use the learner
 	voters.Members = slices.Clone(b.Members)
-	loaded := &testbed{Cluster: &voters, certs: b.certs}
+	loaded := &testbed{Cluster: &voters, Certificates: b.Certificates, dial: b.dial}
 	operations := map[string]func(context.Context, *grpc.ClientConn) error{
 		"snapshot transfer": b.addLearner, "backup": readBackup, "list": listObjects,
 	}
@@ -98,7 +92,7 @@ func (b *testbed) stressMemory(ctx context.Context, p *progress) error {
 	defer cancel()
 	for name, run := range operations {
 		running.Go(func() {
-			pause(ctx, time.Second) // let the workload start
+			wait.For(ctx, time.Second) // let the workload start
 			began := time.Now()
 			err := run(ctx, leader)
 			if err != nil {
@@ -124,13 +118,10 @@ func (b *testbed) addLearner(ctx context.Context, leader *grpc.ClientConn) error
 	if err != nil {
 		return err
 	}
-	for i, flag := range m.Command {
-		m.Command[i] = strings.ReplaceAll(flag, "=http://", "=https://")
-	}
 	_, err = pb.NewClusterClient(leader).MemberAdd(ctx,
 		&pb.MemberAddRequest{PeerURLs: []string{"https://" + m.Peer}, IsLearner: true})
 	if err == nil {
-		err = m.Start(b.certs.serverFlags()...)
+		err = b.startMember(len(b.Members) - 1)
 	}
 	if err == nil {
 		err = m.Ready(ctx)

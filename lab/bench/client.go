@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // dial returns a connection that reconnects every few milliseconds, so that client backoff does not
@@ -48,23 +50,6 @@ func countKeys(ctx context.Context, addr string) (int64, error) {
 	return resp.Count, nil
 }
 
-// putOne writes the key that the range benchmarks read.
-func putOne(ctx context.Context, addr string) error {
-	conn, err := dial(addr)
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
-	defer cancel()
-	if _, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{
-		Key: []byte(rangeKey), Value: sharedValues.append(nil, valueSize),
-	}); err != nil {
-		return fmt.Errorf("put %q: %w", rangeKey, err)
-	}
-	return nil
-}
-
 // findLeader returns the leader's index in endpoints.
 func findLeader(ctx context.Context, endpoints []string, more ...grpc.DialOption) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
@@ -94,31 +79,16 @@ func isLeader(ctx context.Context, addr string, more []grpc.DialOption) (bool, e
 	return resp.Leader != 0 && resp.Leader == resp.Header.GetMemberId(), nil
 }
 
-// Limits for the first read after a start.
-const (
-	firstReadMax   = 5 * time.Minute
-	firstReadPause = 2 * time.Millisecond // between attempts
-)
-
 // firstRead retries a linearizable read until it succeeds.
 func firstRead(ctx context.Context, addr string) error {
-	ctx, cancel := context.WithTimeout(ctx, firstReadMax)
-	defer cancel()
 	conn, err := dial(addr)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	kv := pb.NewKVClient(conn)
-	for {
-		_, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte{0}})
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("no linearizable read: %w", errors.Join(err, ctx.Err()))
-		case <-time.After(firstReadPause):
-		}
-	}
+	poll := harness.Poll{Timeout: runTimeout, Interval: 2 * time.Millisecond}
+	return poll.Until(ctx, "a linearizable read", func(ctx context.Context) error {
+		_, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte{0}})
+		return err
+	})
 }

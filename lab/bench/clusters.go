@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"path/filepath"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -31,9 +29,8 @@ const (
 
 // tenancy is a number of clusters of one system.
 type tenancy struct {
-	dir string
-	// processes has the root, or each of etcd's clusters.
-	processes []*procs.Cluster
+	// beds has the root, or each of etcd's clusters.
+	beds      []*testbed
 	endpoints [][]string // by cluster
 	created   []time.Duration
 }
@@ -41,36 +38,25 @@ type tenancy struct {
 // startTenancy starts count clusters. The caller must call stop, even after an error.
 func (s *session) startTenancy(ctx context.Context, sub subject, count int) (*tenancy, error) {
 	t := new(tenancy)
-	var err error
-	if t.dir, err = os.MkdirTemp(s.dir, sub.name+"-"); err != nil {
-		return t, err
-	}
 	s.progress.step("%s: starting %d clusters", sub.name, count)
 	for i := 0; i < count && (i == 0 || sub.name != kvorumName); i++ {
-		addresses, err := procs.HostAddresses(members)
+		c, err := s.start(ctx, sub, conditions{separateHosts: true})
 		if err != nil {
 			return t, err
 		}
-		c, err := procs.Start(ctx, procs.Config{
-			System: sub.system, Size: members, Dir: filepath.Join(t.dir, fmt.Sprint(i)),
-			Addresses: addresses,
-		})
-		if err != nil {
-			return t, err
-		}
-		t.processes = append(t.processes, c)
+		t.beds = append(t.beds, c)
 		if sub.name != kvorumName {
 			t.endpoints = append(t.endpoints, c.Endpoints())
 		}
 	}
 	if sub.name == kvorumName {
-		err = t.createLogical(ctx, count)
+		return t, t.createLogical(ctx, count)
 	}
-	return t, err
+	return t, nil
 }
 
 func (t *tenancy) createLogical(ctx context.Context, count int) error {
-	root, err := client.Open(client.Config{Endpoints: t.processes[0].Endpoints()})
+	root, err := client.Open(client.Config{Endpoints: t.beds[0].Endpoints()})
 	if err != nil {
 		return err
 	}
@@ -96,14 +82,13 @@ func (t *tenancy) createLogical(ctx context.Context, count int) error {
 }
 
 func (t *tenancy) stop() {
-	for _, c := range t.processes {
-		c.Kill()
+	for _, c := range t.beds {
+		c.stop()
 	}
-	_ = os.RemoveAll(t.dir) // The session's directory is removed at the end in any case.
 }
 
 func (t *tenancy) usage() (sum procs.Usage, err error) {
-	for _, c := range t.processes {
+	for _, c := range t.beds {
 		u, failed := c.Usage()
 		sum, err = sum.Add(u), errors.Join(err, failed)
 	}
@@ -120,20 +105,12 @@ func measureClusters(ctx context.Context, s *session) error {
 		{Metric: "p99 of a creation, ms", Format: "%.0f", AtMost: 1000, Absolute: true},
 	}
 	for i := range lines {
-		lines[i].Values = map[string][]float64{}
 		lines[i].Condition = fmt.Sprintf("%d clusters, each with %d writes/s and %d watches",
 			comparedClusters, idleWrites, idleWatches)
 	}
-	for _, sub := range s.subjects {
-		values, err := s.idleCost(ctx, sub, comparedClusters)
-		if err != nil {
-			return fmt.Errorf("%s: %w", sub.name, err)
-		}
-		for i, value := range values {
-			lines[i].Values[sub.name] = []float64{value}
-		}
-	}
-	return s.record(lines...)
+	return s.compareRuns(ctx, s.subjects, 1, lines, func(sub subject) ([]float64, error) {
+		return s.idleCost(ctx, sub, comparedClusters)
+	})
 }
 
 // idleCost returns the values of measureClusters' lines.

@@ -6,12 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/kvorum/kvorum/lab/harness/kube"
 )
 
 const (
@@ -30,11 +29,9 @@ func measureControllers(ctx context.Context, s *session) error {
 	}
 	byName := map[string]*apiLoad{}
 	for _, l := range loads {
-		stopControllers, err := l.startControllers(ctx)
-		if err != nil {
-			return fmt.Errorf("%s: %w", l.name, err)
+		if err := l.server.startControllers(ctx); err != nil {
+			return fmt.Errorf("%s: failed to start the controller manager: %w", l.name, err)
 		}
-		defer stopControllers()
 		byName[l.name] = l
 	}
 	pods := s.scaled(rolloutPods)
@@ -54,36 +51,15 @@ func measureControllers(ctx context.Context, s *session) error {
 	})
 }
 
-// startControllers starts the kube-controller-manager that is beside the API server's executable.
-func (l *apiLoad) startControllers(ctx context.Context) (stop func(), err error) {
-	kubeconfig, certs := filepath.Join(l.bed.dir, "kubeconfig"), l.bed.certs
-	text := fmt.Sprintf(`{"apiVersion":"v1","kind":"Config","current-context":"bench",
-		"clusters":[{"name":"bench","cluster":{"server":%q,"certificate-authority":%q}}],
-		"users":[{"name":"bench","user":{"token":%q}}],
-		"contexts":[{"name":"bench","context":{"cluster":"bench","user":"bench"}}]}`,
-		l.server.url, certs.ca, l.server.token)
-	if err := os.WriteFile(kubeconfig, []byte(text), 0o600); err != nil {
-		return nil, err
-	}
+// startControllers starts the controller manager, which runs until the API server is closed.
+func (a *apiServer) startControllers(ctx context.Context) error {
 	// With its default of 20 requests a second, the controller manager would time only itself.
-	cmd := exec.Command(
-		filepath.Join(filepath.Dir(os.Getenv(apiServerVariable)), "kube-controller-manager"),
-		"--kubeconfig="+kubeconfig, "--secure-port=0", "--leader-elect=false",
-		"--service-account-private-key-file="+certs.key, "--root-ca-file="+certs.ca,
-		"--kube-api-qps=10000", "--kube-api-burst=10000")
-	cmd.SysProcAttr = dieWithParent()
-	if err := cmd.Start(); err != nil {
-		return nil, err
+	err := a.StartComponent("kube-controller-manager", "--kube-api-qps=10000",
+		"--kube-api-burst=10000")
+	if err != nil {
+		return err
 	}
-	stop = func() {
-		_ = cmd.Process.Kill() // fails if it has exited
-		_ = cmd.Wait()         // reports the kill
-	}
-	if err := l.server.await(ctx, namespacePath+"serviceaccounts/default", "default"); err != nil {
-		stop()
-		return nil, fmt.Errorf("the controller manager did not start: %w", err)
-	}
-	return stop, nil
+	return a.Await(ctx, namespacePath+"serviceaccounts/default", "default")
 }
 
 // rollOut returns the seconds for which a new Deployment, its update and the deletion of its
@@ -92,7 +68,7 @@ func (a *apiServer) rollOut(ctx context.Context, pods int) (seconds []float64, e
 	name := fmt.Sprint("rollout-", time.Now().UnixNano())
 	namespace := "/api/v1/namespaces/" + name
 	deployment := "/apis/apps/v1/namespaces/" + name + "/deployments/app"
-	_, err = readAll(a.send(ctx, http.MethodPost, "/api/v1/namespaces",
+	_, err = kube.ReadAll(a.Send(ctx, http.MethodPost, "/api/v1/namespaces",
 		fmt.Sprintf(`{"metadata":{"name":%q}}`, name)))
 	if err != nil {
 		return nil, err
@@ -105,8 +81,8 @@ func (a *apiServer) rollOut(ctx context.Context, pods int) (seconds []float64, e
 
 	apply := func(generation int) func() error {
 		return func() error {
-			_, err := readAll(a.sendAs(ctx, http.MethodPatch, deployment+"?fieldManager=bench",
-				applyPatchType, fmt.Sprintf(`{"apiVersion":"apps/v1","kind":"Deployment",
+			_, err := kube.ReadAll(a.SendAs(ctx, http.MethodPatch, deployment+"?fieldManager=bench",
+				kube.ApplyPatchType, fmt.Sprintf(`{"apiVersion":"apps/v1","kind":"Deployment",
 				"metadata":{"name":"app"},"spec":{"replicas":%d,"selector":{"matchLabels":{"app":"app"}},
 				"template":{"metadata":{"labels":{"app":"app"}},"spec":%s}}}`,
 					pods, podSpec(fmt.Sprint(generation)))))
@@ -114,16 +90,16 @@ func (a *apiServer) rollOut(ctx context.Context, pods int) (seconds []float64, e
 				return err
 			}
 			// The API server writes the fields of a status in this order.
-			return a.await(ctx, deployment+"?resourceVersion=0", fmt.Sprintf(
+			return a.Await(ctx, deployment+"?resourceVersion=0", fmt.Sprintf(
 				`"observedGeneration":%d,"replicas":%d,"updatedReplicas":%[2]d,`+
 					`"readyReplicas":%[2]d,"availableReplicas":%[2]d`, generation, pods))
 		}
 	}
 	remove := func() error {
-		if _, err := readAll(a.send(ctx, http.MethodDelete, namespace, "")); err != nil {
+		if _, err := kube.ReadAll(a.Send(ctx, http.MethodDelete, namespace, "")); err != nil {
 			return err
 		}
-		return a.await(ctx, "/api/v1/namespaces?resourceVersion=0&fieldSelector=metadata.name="+name,
+		return a.Await(ctx, "/api/v1/namespaces?resourceVersion=0&fieldSelector=metadata.name="+name,
 			`"items":[]`)
 	}
 	for _, step := range []func() error{apply(1), apply(2), remove} {
@@ -139,7 +115,7 @@ func (a *apiServer) rollOut(ctx context.Context, pods int) (seconds []float64, e
 // runKubelet reports each new pod of a namespace as ready, until ctx is canceled.
 func (a *apiServer) runKubelet(ctx context.Context, namespace string) error {
 	const ready = `{"status":{"phase":"Running","conditions":[{"type":"Ready","status":"True"}]}}`
-	watch, err := a.send(ctx, http.MethodGet, namespace+"/pods?watch=1&resourceVersion=0", "")
+	watch, err := a.Send(ctx, http.MethodGet, namespace+"/pods?watch=1&resourceVersion=0", "")
 	if err != nil {
 		return err
 	}
@@ -164,8 +140,8 @@ func (a *apiServer) runKubelet(ctx context.Context, namespace string) error {
 		go func() {
 			slots <- struct{}{}
 			defer func() { <-slots }()
-			_, err := readAll(a.sendAs(ctx, http.MethodPatch,
-				namespace+"/pods/"+e.Object.Metadata.Name+"/status", mergePatchType, ready))
+			_, err := kube.ReadAll(a.SendAs(ctx, http.MethodPatch,
+				namespace+"/pods/"+e.Object.Metadata.Name+"/status", kube.MergePatchType, ready))
 			// A controller may delete a pod before it has become ready.
 			if err != nil && !strings.Contains(err.Error(), `"reason":"NotFound"`) {
 				fail(err)

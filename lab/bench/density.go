@@ -2,9 +2,7 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
@@ -22,22 +20,18 @@ const (
 // measureDensity measures the cost of logical clusters without clients, and then how many of them
 // can take the traffic of idle control planes.
 func measureDensity(ctx context.Context, s *session) error {
-	i := slices.IndexFunc(s.subjects, func(sub subject) bool { return sub.name == kvorumName })
-	if i < 0 {
-		return errors.New("this part measures only Kvorum: add it to --systems")
-	}
 	count := manyClusters
 	if s.quick {
 		count = densitySteps
 	}
-	t, err := s.startTenancy(ctx, s.subjects[i], count)
+	t, err := s.startTenancy(ctx, s.tools.subject, count)
 	defer t.stop()
 	if err != nil {
 		return err
 	}
 	s.progress.step("measuring %d idle clusters", count)
 	wait.For(ctx, densitySettle)
-	cpu, memory, err := busiestMember(ctx, t.processes[0].Members, s.steady)
+	cpu, memory, err := busiestMember(ctx, t.beds[0].Members, s.steady)
 	if err != nil {
 		return err
 	}

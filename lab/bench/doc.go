@@ -1,15 +1,15 @@
 // Command bench compares the performance of Kvorum and etcd.
 //
 // It builds both from source with the same Go version, starts three members of each on this
-// machine, and drives them in alternating runs (generator.go and package rpc).
+// machine, and drives them in alternating runs with package hammer (generator.go).
 //
 // "bench headline" measures the figures of the README and the performance page (headline.go), and
 // generates their text (pages.go).
 //
 // "bench production" measures the full comparison: latency with network and disk delays (package
-// delay), memory under steady workloads, and throughput at saturation. production.go lists its
-// parts. Each part records lines (results.go), which tables.go renders. "bench remote" loads a
-// cluster on other machines, and "bench raftdemo" runs the experiments of package raftdemo.
+// faults), memory under steady workloads, and throughput at saturation. production.go lists its
+// parts. Each part records lines (results.go), which tables.go renders. "bench raftdemo" runs
+// the experiments of package raftdemo.
 //
 // The part "search" looks for the requests at which Kvorum compares worst (package search). The
 // part "interfaces" times the commands, the HTTP APIs and the Go client (interfaces.txt).

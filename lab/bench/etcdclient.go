@@ -2,9 +2,10 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
+	"sync/atomic"
 
 	"github.com/prometheus/procfs"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -15,8 +16,10 @@ import (
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 )
 
-// podBytes is the size of a pod in the parts that use etcd's Go client.
-const podBytes = 12_000
+// podBytes is the size of a pod, and podPrefix the prefix of all pods.
+const podBytes, podPrefix = 12_000, "/registry/pods/"
+
+func podName(n int) string { return string(podKey(n)) }
 
 // etcdClients holds one instance of etcd's Go client for each member, as if each member had its own
 // API server.
@@ -37,7 +40,7 @@ func (b *testbed) connect(ctx context.Context) (all etcdClients, err error) {
 
 func (b *testbed) connectTo(ctx context.Context, m *procs.Member) (*clientv3.Client, error) {
 	return clientv3.New(clientv3.Config{
-		Endpoints: []string{m.Client}, TLS: b.certs.config, Context: ctx, Logger: zap.NewNop(),
+		Endpoints: []string{m.Client}, TLS: b.TLS, Context: ctx, Logger: zap.NewNop(),
 	})
 }
 
@@ -49,6 +52,20 @@ func (all etcdClients) close() {
 
 // of returns the client of worker n.
 func (all etcdClients) of(n int) *clientv3.Client { return all[n%len(all)] }
+
+// putAll writes the keys key(0) to key(count-1).
+func (all etcdClients) putAll(ctx context.Context, count, size int, key func(int) string) error {
+	var next atomic.Int64
+	l := hammer.Load{Clients: fillClients, Requests: int64(count)}
+	_, err := runWorkers(ctx, l, func(n int) hammer.ClientFunc {
+		values := newObjectValues()
+		return func(ctx context.Context) (string, error) {
+			_, err := all.of(n).Put(ctx, key(int(next.Add(1))-1), values.next(size))
+			return opPut, err
+		}
+	})
+	return err
+}
 
 // objectValues generates values that compress like Kubernetes objects. It copies them from a
 // corpus, which costs little CPU. It is not safe for concurrent use.
@@ -64,23 +81,6 @@ func newObjectValues() *objectValues {
 func (v *objectValues) next(size int) string {
 	v.buffer = kubeload.AppendValue(v.buffer[:0], v.random, size, v.random.Int64())
 	return string(v.buffer)
-}
-
-// runWorkers runs a load whose requests must all succeed. newWorker is called once for each client.
-func runWorkers(
-	ctx context.Context, l hammer.Load, newWorker func(n int) hammer.ClientFunc,
-) (hammer.Figures, error) {
-	l.Timeout = driverTimeout
-	res, err := hammer.Run(ctx, l, func(n int) (hammer.Client, error) { return newWorker(n), nil })
-	switch {
-	case err != nil || ctx.Err() != nil:
-		return hammer.Figures{}, errors.Join(err, context.Cause(ctx))
-	case len(res.Errors) > 0:
-		return hammer.Figures{}, fmt.Errorf("%w: %s", errFailedRequests, res.Errors[0].Text)
-	case res.All.Done == 0:
-		return hammer.Figures{}, fmt.Errorf("%w: none completed", errFailedRequests)
-	}
-	return res.All, nil
 }
 
 // writtenBytes returns the number of bytes that the members have written to their disks.
@@ -99,11 +99,15 @@ func writtenBytes(members ...*procs.Member) (sum float64, err error) {
 	return sum, nil
 }
 
+// withFlags returns the subject with further flags. Those of --kvorum-flag take precedence.
+func withFlags(sub subject, flags ...string) subject {
+	sub.system.Extra = slices.Concat(flags, sub.system.Extra)
+	return sub
+}
+
 // withQuota returns the subject with a quota that fits the largest workloads.
 func withQuota(sub subject, quotaBytes float64) subject {
-	sub.system.Extra = append([]string{fmt.Sprintf("--quota-backend-bytes=%.0f", quotaBytes)},
-		sub.system.Extra...)
-	return sub
+	return withFlags(sub, fmt.Sprintf("--quota-backend-bytes=%.0f", quotaBytes))
 }
 
 // compare measures each system s.runs times, in alternating order, and records one line for each of
@@ -111,18 +115,20 @@ func withQuota(sub subject, quotaBytes float64) subject {
 func (s *session) compare(
 	ctx context.Context, lines []line, measure func(subject) ([]float64, error),
 ) error {
-	return s.compareRuns(ctx, s.runs, lines, measure)
+	return s.compareRuns(ctx, s.subjects, s.runs, lines, measure)
 }
 
+// compareRuns is like compare. A system may lack the values of the last lines.
 func (s *session) compareRuns(
-	ctx context.Context, runs int, lines []line, measure func(subject) ([]float64, error),
+	ctx context.Context, subjects []subject, runs int, lines []line,
+	measure func(subject) ([]float64, error),
 ) error {
 	for i := range lines {
 		lines[i].Values = map[string][]float64{}
 	}
 	for n := range runs {
-		for i := range s.subjects {
-			sub := s.subjects[(i+n)%len(s.subjects)]
+		for i := range subjects {
+			sub := subjects[(i+n)%len(subjects)]
 			var values []float64
 			err := s.unthrottled(ctx, func() (err error) {
 				values, err = measure(sub)
@@ -131,7 +137,7 @@ func (s *session) compareRuns(
 			if err != nil {
 				return fmt.Errorf("%s, %s: %w", lines[0].Condition, sub.name, err)
 			}
-			for j, l := range lines {
+			for j, l := range lines[:len(values)] {
 				s.progress.step("%s: %s: %s: "+l.Format, l.Condition, sub.name, l.Metric, values[j])
 				l.Values[sub.name] = append(l.Values[sub.name], values[j])
 			}

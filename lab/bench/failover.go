@@ -31,10 +31,7 @@ const (
 // measureFailover kills the leader with SIGKILL and measures the time until a survivor acknowledges
 // a new write.
 func measureFailover(ctx context.Context, s *session) error {
-	kills := failoverKills
-	if s.quick {
-		kills /= 10
-	}
+	kills := s.scaled(failoverKills)
 	median := line{
 		Condition: fmt.Sprintf("leader killed %d times", kills),
 		Metric:    "median time without a write, ms", Format: "%.0f", AtMost: 0.1,
@@ -87,13 +84,13 @@ func (b *testbed) killLeader(ctx context.Context) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
 	wait.For(ctx, settleTime)
-	leader, err := findLeader(ctx, b.Endpoints(), b.certs.dialOptions()...)
+	leader, err := findLeader(ctx, b.Endpoints(), b.dialOptions()...)
 	if err != nil {
 		return 0, err
 	}
 	var survivors []pb.KVClient
-	for _, address := range rotate(b.Endpoints(), leader)[1:] {
-		conn, err := dial(address, b.certs.dialOptions()...)
+	for _, address := range slices.Delete(b.Endpoints(), leader, leader+1) {
+		conn, err := dial(address, b.dialOptions()...)
 		if err != nil {
 			return 0, err
 		}

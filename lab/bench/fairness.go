@@ -5,12 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/metadata"
+
+	"github.com/kvorum/kvorum/hammer"
 )
 
 // Parameters of the fairness benchmark.
@@ -76,17 +77,17 @@ func (s *session) flood(ctx context.Context, sub subject) (r fairnessResult, err
 	if err != nil {
 		return r, err
 	}
-	victim, err := generatorAs(ctx, tokens["victim"], endpoints[1:2], 1)
+	victim, err := b.generatorAs(ctx, tokens["victim"], endpoints[1:2], 1)
 	if err != nil {
 		return r, err
 	}
 	defer victim.close()
-	renewer, err := generatorAs(ctx, tokens["victim"], endpoints[1:2], 1)
+	renewer, err := b.generatorAs(ctx, tokens["victim"], endpoints[1:2], 1)
 	if err != nil {
 		return r, err
 	}
 	defer renewer.close()
-	flooder, err := generatorAs(ctx, tokens["flooder"], endpoints, floodConns)
+	flooder, err := b.generatorAs(ctx, tokens["flooder"], endpoints, floodConns)
 	if err != nil {
 		return r, err
 	}
@@ -100,20 +101,15 @@ func (s *session) flood(ctx context.Context, sub subject) (r fairnessResult, err
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	running.Go(func() { // A failed renewal shows as an expired lease.
-		_ = renewer.openLoop(ctx, schedule(renewalRate, 3*phase+drainMax, 1, 0),
-			keepAliveRequests(1, victimLeases))
+		_, _ = renewer.sending(keepAliveRequests(1, victimLeases)).run(ctx,
+			openLoop(renewalRate, 3*phase+drainMax))
 	})
 	if r.quiet, err = victimTail(ctx, victim, phase); err != nil {
 		return r, err
 	}
-	var served atomic.Int64
-	flooder.flood(floodWriters, putRequests(objectKeys(floodKeys), floodValueSize), &served)
-	flooder.flood(floodReaders, firstKeysRequests(floodKeys), &served)
-	if r.flooded, err = victimTail(ctx, victim, phase); err != nil {
+	if r.flooded, r.served, err = victimTailInFlood(ctx, victim, flooder, phase); err != nil {
 		return r, err
 	}
-	r.served = float64(served.Load()) / phase.Seconds()
-	flooder.close()
 	left, err := countLeases(ctx, endpoints[0], tokens["victim"])
 	r.expired = float64(victimLeases - left)
 	return r, err
@@ -127,43 +123,49 @@ func shortGrants(n int, buf []byte) request {
 // victimTail runs the victim's workload and returns its p99. A failed request counts as drainMax.
 func victimTail(ctx context.Context, g generator, duration time.Duration) (time.Duration, error) {
 	key := func(int) []byte { return []byte("/victim/key") }
-	outcomes := schedule(victimRate, duration, len(g), 1)
-	err := g.openLoop(ctx, outcomes,
-		alternating(putRequests(key, valueSize), getRequests(key, 0, false)))
-	var took []time.Duration
-	for _, o := range outcomes {
-		if o.err != nil {
-			o.latency = drainMax
-		}
-		took = append(took, o.latency)
+	next := alternating(putRequests(key, valueSize), getRequests(key, 0, false))
+	res, err := g.sending(next).run(ctx, openLoop(victimRate, duration))
+	if err != nil {
+		return 0, err
 	}
-	return percentile(took, 99), err
+	_, p99 := percentilesOf(res)
+	return p99, nil
 }
 
-// flood starts closed-loop clients that ignore errors and run until g is closed.
-func (g generator) flood(clients int, next requests, served *atomic.Int64) {
-	var sent atomic.Int64
-	for client := range clients {
-		var r request
-		var done func(int, error)
-		send := func() {
-			r = next(int(sent.Add(1)), r.message[:0])
-			_ = g[client%len(g)].Go(r.method, r.message, done) // fails once g is closed
+// victimTailInFlood is victimTail beside closed-loop clients that ignore errors. It also returns
+// their successful requests per second, and closes the flooder.
+func victimTailInFlood(
+	ctx context.Context, victim, flooder generator, duration time.Duration,
+) (p99 time.Duration, perSecond float64, err error) {
+	writers := flooder.sending(putRequests(objectKeys(floodKeys), floodValueSize))
+	readers := flooder.sending(firstKeysRequests(floodKeys))
+	flood := workers(func(n int) hammer.ClientFunc {
+		if n < floodWriters {
+			return writers(n)
 		}
-		done = func(_ int, err error) {
-			if err == nil {
-				served.Add(1)
-			}
-			send()
-		}
-		send()
+		return readers(n)
+	})
+	var res *hammer.Result
+	var floodErr error
+	var flooding sync.WaitGroup
+	flooding.Go(func() {
+		res, floodErr = flood.run(ctx, hammer.Load{
+			Clients: floodWriters + floodReaders, Duration: duration, Timeout: driverTimeout,
+		})
+	})
+	p99, err = victimTail(ctx, victim, duration)
+	flooder.close() // so that a backlog does not count as served
+	flooding.Wait()
+	if err := errors.Join(err, floodErr); err != nil {
+		return 0, 0, err
 	}
+	return p99, res.All.Throughput, nil
 }
 
-func generatorAs(
+func (b *testbed) generatorAs(
 	ctx context.Context, token string, endpoints []string, conns int,
 ) (generator, error) {
-	g, err := newGenerator(ctx, endpoints, conns, nil)
+	g, err := b.newGenerator(ctx, endpoints, conns)
 	for _, c := range g {
 		c.Token = token
 	}

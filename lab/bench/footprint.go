@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // anonInterval is the time between two samples of anonymous memory. The kernel records no peak.
@@ -34,7 +35,7 @@ func watchAnon(c *procs.Cluster) (stop func() ([]int64, error)) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var sampler sync.WaitGroup
 	sampler.Go(func() {
-		for ; ctx.Err() == nil; pause(ctx, anonInterval) {
+		for ; ctx.Err() == nil; wait.For(ctx, anonInterval) {
 			read()
 		}
 		read()
@@ -116,30 +117,22 @@ func (f footprint) load(ctx context.Context, b *testbed, duration time.Duration)
 		otherKeys := func(n int) []byte { return keys(n + f.keys/2) }
 		next = alternating(next, getRequests(otherKeys, f.size, false))
 		for _, endpoint := range b.Endpoints() {
-			watchers.Go(func() { fail(watchObjects(ctx, endpoint, b.certs)) })
+			watchers.Go(func() { fail(b.watchObjects(ctx, endpoint)) })
 		}
 	}
-	g, err := newGenerator(ctx, b.Endpoints(), latencyConns, b.certs.config)
+	g, err := b.newGenerator(ctx, b.Endpoints(), latencyConns)
 	if err != nil {
 		return err
 	}
 	defer g.close()
-	outcomes := schedule(f.rate, duration, len(g), 0)
-	if g.openLoop(ctx, outcomes, next) != nil {
-		return context.Cause(ctx)
-	}
-	for _, o := range outcomes {
-		if o.err != nil {
-			return fmt.Errorf("%w: %w", errFailedRequests, o.err)
-		}
-	}
-	return nil
+	_, err = runWorkers(ctx, openLoop(f.rate, duration), g.sending(next))
+	return err
 }
 
 // watchObjects receives the events of all objects, with previous values, until the watch fails or
 // ctx is canceled.
-func watchObjects(ctx context.Context, endpoint string, c certs) error {
-	conn, err := dial(endpoint, c.dialOptions()...)
+func (b *testbed) watchObjects(ctx context.Context, endpoint string) error {
+	conn, err := dial(endpoint, b.dialOptions()...)
 	if err != nil {
 		return err
 	}

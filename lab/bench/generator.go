@@ -1,29 +1,100 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"crypto/tls"
+	"errors"
 	"fmt"
-	"math/rand/v2"
-	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
-	"github.com/kvorum/kvorum/lab/bench/rpc"
+	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/lab/load/rpc"
 )
 
-// generator sends requests over connections that are assigned round-robin to its endpoints.
+const (
+	// valueSize is the default value size in bytes.
+	valueSize = 256
+	// grantTTL, in seconds, is long enough that no lease expires during a benchmark.
+	grantTTL = 24 * 60 * 60
+	// driverTimeout is far above normal latency, because a failed request aborts the benchmark.
+	driverTimeout = time.Minute
+	// runTimeout limits a step that is not a load.
+	runTimeout = 5 * time.Minute
+	// drainMax is the timeout of a request in an open loop, and maxInFlight limits their number.
+	drainMax, maxInFlight = 10 * time.Second, 2000
+)
+
+// errFailedRequests is returned when requests of a workload have failed.
+var errFailedRequests = errors.New("requests failed")
+
+// workers returns client n of a load.
+type workers func(n int) hammer.ClientFunc
+
+// run runs a load. Its failed requests are part of the result.
+func (w workers) run(ctx context.Context, l hammer.Load) (*hammer.Result, error) {
+	res, err := hammer.Run(ctx, l, func(n int) (hammer.Client, error) { return w(n), nil })
+	return res, errors.Join(err, context.Cause(ctx))
+}
+
+// runWorkers runs a load whose requests must all succeed.
+func runWorkers(ctx context.Context, l hammer.Load, w workers) (hammer.Figures, error) {
+	return runWorkersUntil(ctx, l, w, func(time.Duration) bool { return false })
+}
+
+// runWorkersUntil is like runWorkers, but also ends the load once done returns true.
+func runWorkersUntil(
+	ctx context.Context, l hammer.Load, w workers, done func(elapsed time.Duration) bool,
+) (hammer.Figures, error) {
+	loading, end := context.WithCancel(ctx)
+	defer end()
+	l.Timeout = driverTimeout
+	l.Tell = func(i hammer.Interval) {
+		if done(i.At) || i.Refused+i.Unknown > 0 {
+			end()
+		}
+	}
+	res, err := w.run(loading, l)
+	switch {
+	case res == nil || ctx.Err() != nil:
+		return hammer.Figures{}, err
+	case len(res.Errors) > 0:
+		return hammer.Figures{}, fmt.Errorf("%w: %s", errFailedRequests, res.Errors[0].Text)
+	case res.All.Done == 0:
+		return hammer.Figures{}, fmt.Errorf("%w: none completed", errFailedRequests)
+	}
+	return res.All, nil
+}
+
+// openLoop returns a load with enough clients that a slow response delays no other request.
+func openLoop(rate int, d time.Duration) hammer.Load {
+	return hammer.Load{
+		Clients: min(int(float64(rate)*min(d, drainMax).Seconds())+1, maxInFlight),
+		Rate:    float64(rate), Duration: d, Timeout: drainMax,
+	}
+}
+
+// percentilesOf returns the median and the p99 of an open loop. A percentile is drainMax if it
+// falls among the requests that failed or were never sent, or an overloaded system would seem fast.
+func percentilesOf(res *hammer.Result) (p50, p99 time.Duration) {
+	missed := res.All.Refused + res.All.Unknown + res.Unsent
+	switch all := missed + res.All.Done; {
+	case missed*2 > all:
+		return drainMax, drainMax
+	case missed*100 > all:
+		return res.All.Latency.P50, drainMax
+	}
+	return res.All.Latency.P50, res.All.Latency.P99
+}
+
+// generator is a set of connections that are assigned round-robin to its endpoints.
 type generator []*rpc.Conn
 
-func newGenerator(
-	ctx context.Context, endpoints []string, conns int, config *tls.Config,
+// newGenerator connects to endpoints of the testbed. The caller must close the result.
+func (b *testbed) newGenerator(
+	ctx context.Context, endpoints []string, conns int,
 ) (g generator, err error) {
 	for i := range conns {
-		c, err := rpc.Dial(ctx, endpoints[i%len(endpoints)], config)
+		c, err := rpc.Dial(ctx, b.dial, endpoints[i%len(endpoints)], b.TLS)
 		if err != nil {
 			g.close()
 			return nil, err
@@ -48,115 +119,23 @@ func (r request) check(responseBytes int, err error) error {
 	return err
 }
 
-// closedLoop sends total requests from clients that each wait for a response before they send the
-// next request. It stops at the first failure.
+// sending returns workers that share one sequence of requests. The kind of a request is the
+// address of its member.
+func (g generator) sending(next requests) workers {
+	var sent atomic.Int64
+	return func(n int) hammer.ClientFunc {
+		c := g[n%len(g)]
+		var r request
+		return func(ctx context.Context) (string, error) {
+			r = next(int(sent.Add(1))-1, r.message[:0])
+			return c.Address(), r.check(c.Call(ctx, r.method, r.message))
+		}
+	}
+}
+
+// closedLoop sends total requests from clients that each wait for their previous response.
 func (g generator) closedLoop(
 	ctx context.Context, clients, total int, next requests,
-) (sample, error) {
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	defer context.AfterFunc(ctx, g.close)()
-	var claimed atomic.Int64
-	var running sync.WaitGroup
-	took, began := make([]time.Duration, total), time.Now()
-	running.Add(clients)
-	for client := range clients {
-		var (
-			r    request
-			n    int
-			sent time.Time
-			done rpc.Done
-		)
-		stop := func(err error) {
-			fail(fmt.Errorf("%w: %w", errFailedRequests, err))
-			running.Done()
-		}
-		send := func() {
-			if n = int(claimed.Add(1)) - 1; n >= total {
-				running.Done()
-				return
-			}
-			r, sent = next(n, r.message[:0]), time.Now()
-			if err := g[client%len(g)].Go(r.method, r.message, done); err != nil {
-				stop(err)
-			}
-		}
-		done = func(size int, err error) {
-			if err := r.check(size, err); err != nil {
-				stop(err)
-				return
-			}
-			took[n] = time.Since(sent)
-			send()
-		}
-		send()
-	}
-	running.Wait()
-	if err := context.Cause(ctx); err != nil {
-		return sample{}, err
-	}
-	return sampleOf(took, total, time.Since(began)), nil
-}
-
-// Limits of an open loop.
-const (
-	// drainMax is the time after the last request at which requests in flight count as failed.
-	drainMax = 10 * time.Second
-	// maxOpenRequests limits the requests of one run, and with it the number in flight.
-	maxOpenRequests = 5_000_000
-)
-
-// outcome is the result of one request of an open loop.
-type outcome struct {
-	conn int
-	// due is the intended send time, as an offset from the start of the run. Latency is measured
-	// from due, so that a stalled server or generator cannot hide a delay.
-	due, latency time.Duration
-	err          error
-}
-
-// schedule returns the send times of a Poisson process with rate requests per second, and a random
-// connection for each request. Equal arguments give equal schedules.
-func schedule(rate int, duration time.Duration, conns int, seed uint64) []outcome {
-	random := rand.New(rand.NewPCG(seed, 0))
-	out := make([]outcome, min(max(1, int(float64(rate)*duration.Seconds())), maxOpenRequests))
-	for i := range out {
-		out[i].conn = random.IntN(conns)
-		out[i].due = time.Duration(random.Int64N(int64(duration)))
-	}
-	slices.SortFunc(out, func(a, b outcome) int { return cmp.Compare(a.due, b.due) })
-	return out
-}
-
-// openLoop sends each request at its due time, whether or not earlier requests have completed, and
-// fills in the outcomes. If requests time out, it closes the connections.
-func (g generator) openLoop(ctx context.Context, outcomes []outcome, next requests) error {
-	limit, cancel := context.WithTimeout(ctx, outcomes[len(outcomes)-1].due+drainMax)
-	defer cancel()
-	defer context.AfterFunc(limit, g.close)()
-	var inFlight sync.WaitGroup
-	var buf []byte
-	began := time.Now()
-	for n := 0; n < len(outcomes) && ctx.Err() == nil; n++ {
-		o, r := &outcomes[n], next(n, buf[:0])
-		buf = r.message
-		sleepUntil(began.Add(o.due))
-		inFlight.Add(1)
-		done := func(size int, err error) {
-			o.latency, o.err = time.Since(began)-o.due, r.check(size, err)
-			inFlight.Done()
-		}
-		if err := g[o.conn].Go(r.method, r.message, done); err != nil {
-			done(0, err)
-		}
-	}
-	inFlight.Wait()
-	return ctx.Err()
-}
-
-// sleepUntil is more precise than time.Sleep, which oversleeps by up to a millisecond.
-func sleepUntil(t time.Time) {
-	for left := time.Until(t); left > 0; left = time.Until(t) {
-		_ = unix.Nanosleep(new(unix.NsecToTimespec(int64(left))), nil) // repeated after a signal
-	}
+) (hammer.Figures, error) {
+	return runWorkers(ctx, hammer.Load{Clients: clients, Requests: int64(total)}, g.sending(next))
 }

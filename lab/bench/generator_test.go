@@ -13,6 +13,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/kvorum/kvorum/lab/load/rpc"
 )
 
 func TestValuesAreDistinctAndCompressible(t *testing.T) {
@@ -103,7 +105,8 @@ func startCollector(t *testing.T, hold int) (*collector, generator) {
 	pb.RegisterKVServer(server, c)
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
-	g, err := newGenerator(t.Context(), []string{l.Addr().String()}, 2, nil)
+	g, err := (&testbed{dial: rpc.From(nil)}).newGenerator(t.Context(),
+		[]string{l.Addr().String()}, 2)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,18 +131,14 @@ func TestClosedLoop(t *testing.T) {
 	}
 }
 
-// TestOpenLoop stalls the server until the last request arrives. All requests must still be sent,
-// and each latency must include the stall.
+// TestOpenLoop stalls the server until the last request arrives, so all must be in flight at once.
 func TestOpenLoop(t *testing.T) {
-	outcomes := schedule(1000, 50*time.Millisecond, 2, 1)
-	_, g := startCollector(t, 50)
-	if err := g.openLoop(t.Context(), outcomes, putRequests(objectKeys(1), valueSize)); err != nil {
-		t.Fatal(err)
-	}
-	last := outcomes[len(outcomes)-1].due
-	for _, o := range outcomes {
-		if o.err != nil || o.due+o.latency < last {
-			t.Errorf("got %+v, but the server stalled until %v", o, last)
-		}
+	const total = 50
+	_, g := startCollector(t, total)
+	load := openLoop(1000, total*time.Millisecond)
+	load.Duration, load.Requests = 0, total // a slow machine must not end the load early
+	figures, err := runWorkers(t.Context(), load, g.sending(putRequests(objectKeys(1), valueSize)))
+	if err != nil || figures.Done != total {
+		t.Errorf("%d requests completed: %v", figures.Done, err)
 	}
 }

@@ -19,7 +19,8 @@ import (
 const (
 	incidentRate, incidentP99Millis = 1000, 100
 	// A request is retried after attemptTimeout, or attemptPause after an error.
-	attemptTimeout, attemptPause = 2 * time.Second, 10 * time.Millisecond
+	attemptTimeout, attemptPause    = 2 * time.Second, 10 * time.Millisecond
+	nodeLeasePrefix, nodeLeaseBytes = "/registry/leases/kube-node-lease/node-", 400
 	// incidentScale is the ratio between the two database sizes.
 	incidentScale = 10
 	// incidentPhaseMax limits each phase.
@@ -117,32 +118,21 @@ func (i *incident) during(
 	var finished atomic.Bool
 	failure := make(chan error, 1)
 	go func() {
-		pause(loading, time.Second)
+		wait.For(loading, time.Second)
 		failure <- event(loading)
 		finished.Store(true)
 	}()
-	l := mixLoad(incidentRate, incidentPhaseMax)
-	l.Timeout, l.Interval = driverTimeout, time.Second
-	l.Tell = func(now hammer.Interval) {
-		if finished.Load() && now.At >= i.session.steady {
-			end()
-		}
-	}
-	res, err := hammer.Run(loading, l, func(n int) (hammer.Client, error) {
-		return i.newWorker(n), nil
-	})
+	figures, err := runWorkersUntil(ctx, mixLoad(incidentRate, incidentPhaseMax), i.newWorker,
+		func(elapsed time.Duration) bool { return finished.Load() && elapsed >= i.session.steady })
 	end()
-	if err == nil && len(res.Errors) > 0 {
-		err = fmt.Errorf("%w: %s", errFailedRequests, res.Errors[0].Text)
-	}
 	if err := errors.Join(err, <-failure, ctx.Err()); err != nil {
 		return fmt.Errorf("during %s: %w", name, err)
 	}
-	return i.report("p99 during "+name+", ms", millis(res.All.Latency.P99), incidentP99Millis)
+	return i.report("p99 during "+name+", ms", millis(figures.Latency.P99), incidentP99Millis)
 }
 
-// newWorker returns a worker with the value sizes of the Kubernetes mix. Its writes are plain puts,
-// which are safe to retry.
+// newWorker returns a worker that updates node leases and pods, and reads pods. Its writes are
+// plain puts, which are safe to retry.
 func (i *incident) newWorker(int) hammer.ClientFunc {
 	values := newObjectValues()
 	return func(ctx context.Context) (string, error) {
@@ -151,8 +141,8 @@ func (i *incident) newWorker(int) hammer.ClientFunc {
 		if percent := values.random.IntN(100); percent < 30 {
 			kind, op = opPut, clientv3.OpPut(pod, values.next(podBytes))
 		} else if percent < 90 {
-			kind, op = opPut, clientv3.OpPut(nodeLeaseKey(values.random.IntN(mixNodes)),
-				values.next(mixLeaseBytes))
+			kind, op = opPut, clientv3.OpPut(fmt.Sprint(nodeLeasePrefix, values.random.IntN(mixNodes)),
+				values.next(nodeLeaseBytes))
 		}
 		for {
 			attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
@@ -172,7 +162,7 @@ func (i *incident) compact(ctx context.Context) error {
 		_, err = i.client.Compact(ctx, now.Header.Revision)
 	}
 	for pending := slices.Clone(i.Members); err == nil && len(pending) > 0; err = ctx.Err() {
-		pause(ctx, 100*time.Millisecond)
+		wait.For(ctx, 100*time.Millisecond)
 		pending = slices.DeleteFunc(pending, hasCompacted)
 	}
 	return err

@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/client"
 	clientsession "github.com/kvorum/kvorum/client/session"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // interfaceCall is an action in Go. Its result is the action's output.
@@ -222,7 +223,7 @@ func (s *side) countRestored(ctx context.Context) (any, error) {
 // awaitPeers waits for the five seconds after which etcd accepts membership changes.
 func (s *side) awaitPeers(ctx context.Context) (any, error) {
 	if s.name == etcdName {
-		pause(ctx, 5500*time.Millisecond)
+		wait.For(ctx, 5500*time.Millisecond)
 	}
 	return nil, ctx.Err()
 }
@@ -340,6 +341,6 @@ func (s *side) awaitArchive(ctx context.Context) (any, error) {
 		if err == nil || ctx.Err() != nil {
 			return nil, err
 		}
-		pause(ctx, 100*time.Millisecond)
+		wait.For(ctx, 100*time.Millisecond)
 	}
 }

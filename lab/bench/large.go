@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -42,6 +40,7 @@ const (
 // largeStore is one Kvorum member that holds many pods.
 type largeStore struct {
 	*session
+	bed    *testbed
 	member *procs.Member
 	kv     pb.KVClient
 	pods   int
@@ -57,28 +56,19 @@ func measureLarge(ctx context.Context, s *session) error {
 func runLarge(
 	ctx context.Context, s *session, phases ...func(largeStore, context.Context) error,
 ) error {
-	dir, err := os.MkdirTemp(s.dir, "large-")
+	sub := withFlags(s.tools.subject, fmt.Sprintf("--memory-budget=%dMiB", largeBudgetMiB))
+	c, err := s.start(ctx, withQuota(sub, (2*s.largeGB+1)*1e9), conditions{oneMember: true})
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
-	system := s.tools.subject.system
-	system.Extra = append([]string{
-		fmt.Sprintf("--memory-budget=%dMiB", largeBudgetMiB),
-		fmt.Sprintf("--quota-backend-bytes=%.0f", (2*s.largeGB+1)*1e9),
-	}, system.Extra...)
-	c, err := procs.Start(ctx, procs.Config{System: system, Size: 1, Dir: dir})
-	if err != nil {
-		return err
-	}
-	defer c.Kill()
+	defer c.stop()
 	conn, err := dial(c.Endpoints()[0])
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
 	l := largeStore{
-		session: s, member: c.Members[0], kv: pb.NewKVClient(conn),
+		session: s, bed: c, member: c.Members[0], kv: pb.NewKVClient(conn),
 		pods: int(s.largeGB*1e9/((kubeload.MinPodBytes+kubeload.MaxPodBytes)/2)) + 1,
 	}
 	for _, phase := range phases {
@@ -150,42 +140,29 @@ func (l largeStore) load(ctx context.Context) error {
 
 // write writes the pods pod(0) to pod(count-1) as fast as possible.
 func (l largeStore) write(ctx context.Context, count int, pod func(int) int) error {
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
 	var next atomic.Int64
-	var writers sync.WaitGroup
-	for w := range largeWriters {
-		writers.Go(func() {
-			rng := rand.New(rand.NewPCG(uint64(w), uint64(count)))
-			values := make([]byte, 0, largeBatch*kubeload.MaxPodBytes)
-			for ctx.Err() == nil {
-				from := int(next.Add(largeBatch)) - largeBatch
-				if from >= count {
-					return
-				}
-				if every := max(count/10, 100_000); from%every < largeBatch {
-					l.progress.step("%s: writing pod %d of %d", l.part, from, count)
-				}
-				txn, b := &pb.TxnRequest{}, values
-				for i := from; i < min(from+largeBatch, count); i++ {
-					n, start := pod(i), len(b)
-					b = kubeload.AppendValue(b, rng, kubeload.PodBytes(n), int64(i))
-					txn.Success = append(txn.Success, &pb.RequestOp{
-						Request: &pb.RequestOp_RequestPut{
-							RequestPut: &pb.PutRequest{Key: podKey(n), Value: b[start:]},
-						},
-					})
-				}
-				request, cancel := context.WithTimeout(ctx, time.Minute)
-				if _, err := l.kv.Txn(request, txn); err != nil {
-					fail(fmt.Errorf("failed to write pod %d of %d: %w", from, count, err))
-				}
-				cancel()
+	load := hammer.Load{Clients: largeWriters, Requests: int64(count-1)/largeBatch + 1}
+	_, err := runWorkers(ctx, load, func(w int) hammer.ClientFunc {
+		rng := rand.New(rand.NewPCG(uint64(w), uint64(count)))
+		values := make([]byte, 0, largeBatch*kubeload.MaxPodBytes)
+		return func(ctx context.Context) (string, error) {
+			from := int(next.Add(largeBatch)) - largeBatch
+			if every := max(count/10, 100_000); from%every < largeBatch {
+				l.progress.step("%s: writing pod %d of %d", l.part, from, count)
 			}
-		})
-	}
-	writers.Wait()
-	return context.Cause(ctx)
+			txn, b := &pb.TxnRequest{}, values
+			for i := from; i < min(from+largeBatch, count); i++ {
+				n, start := pod(i), len(b)
+				b = kubeload.AppendValue(b, rng, kubeload.PodBytes(n), int64(i))
+				txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{
+					RequestPut: &pb.PutRequest{Key: podKey(n), Value: b[start:]},
+				}})
+			}
+			_, err := l.kv.Txn(ctx, txn)
+			return opPut, err
+		}
+	})
+	return err
 }
 
 // p99 reads and writes random pods at a fixed rate, and returns the p99 latency in milliseconds.
@@ -195,19 +172,11 @@ func (l largeStore) p99(ctx context.Context, done func() bool) (float64, error) 
 	if l.quick {
 		window /= 4
 	}
-	loading, end := context.WithCancel(ctx)
-	defer end()
-	res, err := hammer.Run(loading, hammer.Load{
-		Clients: largeClients, Rate: largeRate, Duration: largeCompactionMax,
-		Tell: func(i hammer.Interval) {
-			if done() && i.At >= window {
-				end()
-			}
-		},
-	}, func(int) (hammer.Client, error) {
+	load := hammer.Load{Clients: largeClients, Rate: largeRate, Duration: largeCompactionMax}
+	figures, err := runWorkersUntil(ctx, load, func(int) hammer.ClientFunc {
 		rng := rand.New(rand.NewPCG(rand.Uint64(), 0))
 		var value []byte
-		return hammer.ClientFunc(func(ctx context.Context) (string, error) {
+		return func(ctx context.Context) (string, error) {
 			n := rng.IntN(l.pods)
 			if rng.IntN(2) == 0 {
 				_, err := l.kv.Range(ctx, &pb.RangeRequest{Key: podKey(n)})
@@ -216,26 +185,16 @@ func (l largeStore) p99(ctx context.Context, done func() bool) (float64, error) 
 			value = kubeload.AppendValue(value[:0], rng, kubeload.PodBytes(n), rng.Int64())
 			_, err := l.kv.Put(ctx, &pb.PutRequest{Key: podKey(n), Value: value})
 			return opPut, err
-		}), nil
-	})
-	switch {
-	case err != nil || ctx.Err() != nil:
-		return 0, errors.Join(err, ctx.Err())
-	case len(res.Errors) > 0:
-		return 0, fmt.Errorf("%w: %v", errFailedRequests, res.Errors)
-	case loading.Err() == nil:
-		return 0, fmt.Errorf("the compaction did not finish within %v", largeCompactionMax)
+		}
+	}, func(elapsed time.Duration) bool { return done() && elapsed >= window })
+	if err == nil && !done() {
+		err = fmt.Errorf("the compaction did not finish within %v", largeCompactionMax)
 	}
-	return res.All.Latency.P99.Seconds() * 1e3, nil
+	return millis(figures.Latency.P99), err
 }
 
 // settle waits for the end of flushes, which would inflate the latency.
-func (l largeStore) settle(ctx context.Context) error {
-	f := fleet{names: []string{kvorumName}, progress: l.progress}
-	f.clusters = map[string]*procs.Cluster{kvorumName: {Members: []*procs.Member{l.member}}}
-	_, err := f.settle(ctx)
-	return err
-}
+func (l largeStore) settle(ctx context.Context) error { return l.bed.awaitIdle(ctx) }
 
 func (l largeStore) compact(ctx context.Context) error {
 	l.progress.step("%s: measuring latency before the compaction", l.part)

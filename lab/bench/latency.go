@@ -1,14 +1,18 @@
 package main
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 
-	"github.com/kvorum/kvorum/lab/bench/delay"
+	"github.com/kvorum/kvorum/hammer"
+	"github.com/kvorum/kvorum/lab/harness/programs"
 )
 
 // Parameters of the latency matrix.
@@ -19,13 +23,10 @@ const (
 	// Runs below lowRate requests per second last lowRateFactor times as long, to collect enough
 	// samples for a 99th percentile.
 	lowRate, lowRateFactor = 1000, 3
-	// leadIn is the unmeasured start of each run, in which connections are set up and queues fill.
-	leadIn = 100 * time.Millisecond
-	// A system is overloaded if latency grows by more than maxBacklogGrowth seconds per second,
-	// which means that it completes less than about 90% of the offered rate.
-	// A backlog that does not grow counts too, if latency exceeds maxBacklog plus maxDelays times
-	// the added delays.
-	maxBacklogGrowth, maxBacklog, maxDelays = 0.1, 250 * time.Millisecond, 4
+	// leadIn is the unmeasured start of each run, in which queues fill and TCP's windows open.
+	leadIn = 300 * time.Millisecond
+	// With a round trip of wideRTT or more, each member's median is limited to maxRoundTrips.
+	wideRTT, maxRoundTrips = 30 * time.Millisecond, 1.25
 	// fillClients is the number of clients that write the initial keys.
 	fillClients = 64
 )
@@ -36,69 +37,22 @@ const (
 	placeLeader, placeEach = "leader", "all"
 )
 
-// cellKey identifies a cell of the latency matrix.
-type cellKey struct {
-	RTT  time.Duration `json:"round_trip_ns"`
-	Sync time.Duration `json:"added_sync_ns"`
-	Op   string        `json:"operation"`
-	At   string        `json:"at"`
-	Rate int           `json:"rate_per_second"`
-}
+const p50Metric, p99Metric = "p50, ms", "p99, ms"
 
-func (k cellKey) compare(o cellKey) int {
-	return cmp.Or(cmp.Compare(k.RTT, o.RTT), cmp.Compare(k.Sync, o.Sync), cmp.Compare(o.Op, k.Op),
-		cmp.Compare(o.At, k.At), cmp.Compare(k.Rate, o.Rate))
-}
-
-func (k cellKey) String() string {
-	text := fmt.Sprintf("%g ms round trip, ", millis(k.RTT))
-	if k.Sync > 0 {
-		text += fmt.Sprintf("%g ms syncs, ", millis(k.Sync))
-	}
-	return text + k.load()
-}
-
-func (k cellKey) load() string {
-	at := map[string]string{placeLeader: "the leader", placeEach: "all members"}[k.At]
-	return fmt.Sprintf("%d %ss/s at %s", k.Rate, k.Op, at)
-}
-
-// cell is the result of one cell of the matrix.
+// cell is one workload of the latency matrix.
 type cell struct {
-	cellKey
-	Commit  string             `json:"kvorum_commit"`
-	Systems map[string]latency `json:"systems"`
+	conditions
+	op, at string
+	rate   int
 }
 
-// latency summarizes all runs of one system in one cell. A failed request counts as drainMax.
-type latency struct {
-	Requests int           `json:"requests"`
-	Min      time.Duration `json:"min_ns"`
-	P50      time.Duration `json:"p50_ns"`
-	P99      time.Duration `json:"p99_ns"`
-	// MemberP50 is the median at each member that received requests, starting with the leader.
-	MemberP50 []time.Duration `json:"member_p50_ns"`
-	// Failed counts the failed requests, and Error describes the first.
-	Failed int    `json:"failed,omitempty"`
-	Error  string `json:"error,omitempty"`
-	// Overloaded is set if requests failed, or if every run ended with a backlog.
-	Overloaded bool `json:"overloaded,omitempty"`
-	// Cores is the average CPU use of all members, DelayCores that of the delay process, and
-	// GeneratorCores that of this process.
-	Cores          float64 `json:"server_cores"`
-	DelayCores     float64 `json:"delay_cores"`
-	GeneratorCores float64 `json:"generator_cores"`
-	// Delays has the statistics of the delay process for each run.
-	Delays []delay.Stats `json:"delays,omitempty"`
-}
-
-// latencyRun is one run of one system in one cell.
-type latencyRun struct {
-	outcomes             []outcome // without the lead-in
-	members              int
-	added                time.Duration // round trip and sync delay
-	elapsed, cpu, ownCPU time.Duration
-	delay                delay.Stats
+func (c cell) String() string {
+	text := fmt.Sprintf("%g ms round trip, ", millis(c.rtt))
+	if c.sync > 0 {
+		text += fmt.Sprintf("%g ms syncs, ", millis(c.sync))
+	}
+	at := map[string]string{placeLeader: "the leader", placeEach: "all members"}[c.at]
+	return text + fmt.Sprintf("%d %ss/s at %s", c.rate, c.op, at)
 }
 
 // measureLatency measures the selected cells of the matrix.
@@ -115,18 +69,15 @@ func measureLatency(ctx context.Context, s *session) error {
 
 // measureCells measures the cells that have the given conditions, on one cluster of each system.
 func (s *session) measureCells(ctx context.Context, c conditions) error {
-	beds := map[string]*testbed{}
-	for _, sub := range s.subjects {
-		s.progress.step("starting %s with a round trip of %v and %v added to syncs", sub.name,
-			c.rtt, c.sync)
-		b, err := s.start(ctx, sub, c)
-		if err != nil {
-			return err
-		}
-		defer b.stop()
-		beds[sub.name] = b
+	s.progress.step("starting with a round trip of %v and %v added to syncs", c.rtt, c.sync)
+	beds, err := s.startAll(ctx, s.subjects, c)
+	if err != nil {
+		return err
+	}
+	defer beds.stop()
+	for name, b := range beds {
 		if err := b.fill(ctx, 4*fillClients, latencyKeys, valueSize); err != nil {
-			return fmt.Errorf("%s: %w", sub.name, err)
+			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
 	// The highest rate comes last, so that an overload cannot affect the other rates.
@@ -136,188 +87,103 @@ func (s *session) measureCells(ctx context.Context, c conditions) error {
 				continue // a get syncs nothing, so this would repeat a cell
 			}
 			for _, at := range s.matrix.places {
-				key := cellKey{c.rtt, c.sync, op, at, rate}
-				if err := s.measureCell(ctx, key, beds); err != nil {
+				if err := s.measureCell(ctx, cell{c, op, at, rate}, beds); err != nil {
 					return err
 				}
 			}
 		}
 	}
-	return s.save()
+	return nil
 }
 
-func (s *session) measureCell(ctx context.Context, key cellKey, beds map[string]*testbed) error {
+func (s *session) measureCell(ctx context.Context, c cell, beds testbeds) error {
 	duration := s.matrix.duration
-	if key.Rate < lowRate {
+	if c.rate < lowRate {
 		duration *= lowRateFactor
 	}
-	runs := map[string][]latencyRun{}
-	for n := range s.runs {
-		for _, name := range runOrder(s.names(), n) {
-			var run latencyRun
-			err := s.unthrottled(ctx, func() (err error) {
-				run, err = beds[name].runCell(ctx, key, duration, uint64(n))
-				return err
-			})
-			if err != nil {
-				return fmt.Errorf("%s, %v: %w", name, key, err)
-			}
-			runs[name] = append(runs[name], run)
-		}
+	title := c.String()
+	lines := []line{
+		{Condition: title, Metric: p50Metric, Format: "%.1f", AtMost: 1},
+		{Condition: title, Metric: p99Metric, Format: "%.1f", AtMost: 1},
+		{Condition: title, Metric: "failed requests", Format: "%.0f", AtMost: 0.5, Absolute: true},
 	}
-	c := cell{cellKey: key, Commit: s.measured.Facts.Commit, Systems: map[string]latency{}}
-	for _, name := range s.names() {
-		l := summarize(runs[name])
-		s.progress.step("%v: %-6s p50 %.2f ms, p99 %.2f ms, medians %s, %.2f cores %s", key, name,
-			millis(l.P50), millis(l.P99), l.memberMedians(), l.Cores, l.overload())
-		if err := key.checkFloor(l.Min); err != nil {
-			return fmt.Errorf("%s, %v: %w", name, key, err)
-		}
-		c.Systems[name] = l
+	if c.rtt >= wideRTT && c.at == placeEach {
+		lines = append(lines, line{
+			Condition: title, Metric: "median at the slowest member, ms", Format: "%.1f",
+			AtMost: maxRoundTrips * millis(c.rtt), Absolute: true,
+		})
 	}
-	s.measured.Cells = append(s.measured.Cells, c)
-	return nil
+	return s.compare(ctx, lines, func(sub subject) ([]float64, error) {
+		began, own := time.Now(), ownCPU()
+		res, err := c.run(ctx, beds[sub.name], duration)
+		if err != nil {
+			return nil, err
+		}
+		s.progress.step("%s: %s: the load and the delays used %.2f cores", title, sub.name,
+			(ownCPU()-own).Seconds()/time.Since(began).Seconds())
+		var slowest time.Duration
+		for _, member := range res.Kinds {
+			slowest = max(slowest, member.Latency.P50)
+		}
+		p50, p99 := percentilesOf(res)
+		values := []float64{millis(p50), millis(p99), float64(res.All.Refused), millis(slowest)}
+		return values[:len(lines)], errors.Join(c.checkFloor(res.All), beds[sub.name].awaitIdle(ctx))
+	})
+}
+
+func (c cell) run(ctx context.Context, b *testbed, d time.Duration) (*hammer.Result, error) {
+	endpoints, err := b.leaderFirst(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if c.at == placeLeader {
+		endpoints = endpoints[:1]
+	}
+	g, err := b.newGenerator(ctx, endpoints, latencyConns)
+	if err != nil {
+		return nil, err
+	}
+	defer g.close()
+	next := putRequests(objectKeys(latencyKeys), valueSize)
+	if c.op == opGet {
+		next = getRequests(objectKeys(latencyKeys), valueSize, false)
+	}
+	load := openLoop(c.rate, d)
+	load.WarmUpMax, load.Interval = leadIn, leadIn
+	return g.sending(next).run(ctx, load)
 }
 
 // checkFloor verifies that the delays applied to a system: no put can complete in less than a round
 // trip and a sync. Gets have no such floor, because a read may share a confirmation.
-func (k cellKey) checkFloor(fastest time.Duration) error {
-	if floor := k.RTT + k.Sync; k.Op == opPut && fastest < floor {
-		return fmt.Errorf("a put took %v, less than the added delays of %v: the system bypassed "+
-			"the proxy, or did not call fsync or fdatasync", fastest, floor)
+func (c cell) checkFloor(all hammer.Figures) error {
+	if floor := c.rtt + c.sync; c.op == opPut && all.Done > 0 && all.Latency.Min < floor {
+		return fmt.Errorf("a put took %v, less than the added delays of %v: the system did not "+
+			"wait for a quorum, or did not sync", all.Latency.Min, floor)
 	}
 	return nil
 }
 
-func (b *testbed) runCell(
-	ctx context.Context, key cellKey, duration time.Duration, seed uint64,
-) (run latencyRun, err error) {
-	endpoints, err := b.leaderFirst(ctx)
-	if err != nil {
-		return run, err
+// runAsRoot repeats this command as the root of a user namespace, in which it may create the
+// network namespaces and the mounts of the delays.
+func runAsRoot(ctx context.Context, stdout, stderr io.Writer) error {
+	repo, repoErr := programs.FindRepo()
+	self, err := os.Executable()
+	if err := errors.Join(err, repoErr); err != nil {
+		return err
 	}
-	if key.At == placeLeader {
-		endpoints = endpoints[:1]
+	// The namespace has no network. A build reports any module that is still missing.
+	for _, module := range []string{".", "tools", "lab/harness/programs/etcd"} {
+		output(ctx, filepath.Join(repo, module), "go", "mod", "download")
 	}
-	g, err := newGenerator(ctx, endpoints, latencyConns, b.certs.config)
-	if err != nil {
-		return run, err
-	}
-	defer g.close()
-	next := putRequests(objectKeys(latencyKeys), valueSize)
-	if key.Op == opGet {
-		next = getRequests(objectKeys(latencyKeys), valueSize, false)
-	}
-	outcomes := schedule(key.Rate, leadIn+duration, len(g), seed)
-	before, err := b.Usage()
-	if err != nil {
-		return run, err
-	}
-	if _, err := b.delayStats(); err != nil {
-		return run, err
-	}
-	began, own := time.Now(), ownCPU()
-	if err := g.openLoop(ctx, outcomes, next); err != nil {
-		return run, err
-	}
-	after, err := b.Usage()
-	if err != nil {
-		return run, err
-	}
-	run = latencyRun{
-		outcomes: slices.DeleteFunc(outcomes, func(o outcome) bool { return o.due < leadIn }),
-		members:  len(endpoints), elapsed: time.Since(began), cpu: after.CPU - before.CPU,
-		added: key.RTT + key.Sync, ownCPU: ownCPU() - own,
-	}
-	if len(run.outcomes) == 0 {
-		return run, fmt.Errorf("no request was due within %v: increase --duration", duration)
-	}
-	if run.delay, err = b.delayStats(); err != nil || !run.backlogged() {
-		return run, err
-	}
-	return run, b.awaitIdle(ctx)
-}
-
-// ownCPU returns the CPU time of this process.
-func ownCPU() time.Duration {
-	var usage syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // fails only for invalid arguments
-	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
-}
-
-// awaitIdle lets lagging members catch up, so that they take no CPU time from the next run.
-func (b *testbed) awaitIdle(ctx context.Context) error {
-	const window, idleCPU = 100 * time.Millisecond, 30 * time.Millisecond
-	var before time.Duration
-	for range quietMax / window {
-		u, err := b.Usage()
-		if err != nil || u.CPU-before <= idleCPU {
-			return err
-		}
-		before = u.CPU
-		pause(ctx, window)
+	const setUp = `mount -t tmpfs run /run && ip link set lo up && exec "$@"`
+	cmd := exec.CommandContext(ctx, "unshare", append([]string{
+		"--map-root-user", "--mount", "--net", "sh", "-c", setUp, "sh", self,
+	}, os.Args[1:]...)...)
+	cmd.Stdout, cmd.Stderr = stdout, stderr
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	if err := cmd.Run(); err != nil {
+		return fmt.Errorf("the run in a user namespace failed: %w; if this machine forbids those, "+
+			"run the part %s as root", err, latencyName)
 	}
 	return nil
 }
-
-// summarize pools the requests of all runs.
-func summarize(runs []latencyRun) latency {
-	l := latency{Overloaded: true}
-	var all []time.Duration
-	var elapsed time.Duration
-	byMember := make([][]time.Duration, runs[0].members)
-	for _, run := range runs {
-		for _, o := range run.outcomes {
-			if o.err != nil {
-				l.Failed++
-				l.Error, o.latency = cmp.Or(l.Error, o.err.Error()), drainMax
-			}
-			all = append(all, o.latency)
-			byMember[o.conn%run.members] = append(byMember[o.conn%run.members], o.latency)
-		}
-		l.Overloaded = l.Overloaded && run.backlogged()
-		elapsed += run.elapsed
-		l.Cores, l.DelayCores = l.Cores+run.cpu.Seconds(), l.DelayCores+run.delay.CPU.Seconds()
-		l.GeneratorCores += run.ownCPU.Seconds()
-		if run.delay != (delay.Stats{}) {
-			l.Delays = append(l.Delays, run.delay)
-		}
-	}
-	l.Cores, l.DelayCores = l.Cores/elapsed.Seconds(), l.DelayCores/elapsed.Seconds()
-	l.GeneratorCores /= elapsed.Seconds()
-	l.Requests, l.Overloaded = len(all), l.Overloaded || l.Failed > 0
-	l.Min, l.P50, l.P99 = percentile(all, 0), percentile(all, 50), percentile(all, 99)
-	for _, took := range byMember {
-		l.MemberP50 = append(l.MemberP50, percentile(took, 50))
-	}
-	return l
-}
-
-// backlogged compares the median latency of the last quarter of a run with that of the first
-// quarter and with the added delays.
-func (r latencyRun) backlogged() bool {
-	outcomes := r.outcomes
-	median := func(part []outcome) (due, latency time.Duration) {
-		var took []time.Duration
-		for _, o := range part {
-			took = append(took, o.latency)
-		}
-		return part[len(part)/2].due, percentile(took, 50)
-	}
-	quarter := max(1, len(outcomes)/4)
-	from, first := median(outcomes[:quarter])
-	to, last := median(outcomes[len(outcomes)-quarter:])
-	return float64(last-first) > maxBacklogGrowth*float64(to-from) ||
-		last > maxBacklog+maxDelays*r.added
-}
-
-// percentile sorts took and returns percentile p, which is below 100, or 0 if took is empty.
-func percentile(took []time.Duration, p int) time.Duration {
-	if len(took) == 0 {
-		return 0
-	}
-	slices.Sort(took)
-	return took[len(took)*p/100]
-}
-
-func millis(d time.Duration) float64 { return d.Seconds() * 1e3 }

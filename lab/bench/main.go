@@ -8,17 +8,12 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
-
-	"github.com/kvorum/kvorum/lab/bench/delay"
 )
 
 // errUsage is returned for an invalid command line, after the problem has been printed.
 var errUsage = errors.New("usage")
 
 func main() {
-	if len(os.Args) > 1 && os.Args[1] == delay.Command {
-		os.Exit(delay.Main(os.Args[2:]))
-	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, os.Args[1:], os.Stdout, os.Stderr)
 	stop()
@@ -37,8 +32,6 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 		switch args[0] {
 		case headlineCommand:
 			return runHeadline(ctx, args[1:], stdout, stderr)
-		case remoteCommand:
-			return runRemote(ctx, args[1:], stdout, stderr)
 		case raftdemoCommand:
 			return runRaftdemo(ctx, args[1:], stdout, stderr)
 		case productionCommand:

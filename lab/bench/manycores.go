@@ -8,12 +8,12 @@ import (
 	"io"
 	"net/http"
 	"os/exec"
-	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -27,7 +27,7 @@ const (
 
 // tracedMember is one member with the data of the mix.
 type tracedMember struct {
-	mixCluster
+	*mix
 	pprofURL string
 }
 
@@ -38,6 +38,8 @@ func measureManyCores(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
+	ctx, disconnect := context.WithCancel(ctx)
+	defer disconnect()
 	traced := map[string]tracedMember{}
 	for _, sub := range s.subjects {
 		// With a separate HTTP port, etcd serves gRPC without Go's slower HTTP/2 server.
@@ -46,8 +48,7 @@ func measureManyCores(ctx context.Context, s *session) error {
 			return err
 		}
 		url := "https://" + addresses[0]
-		sub.system.Extra = append(slices.Clip(sub.system.Extra), "--enable-pprof",
-			"--listen-client-http-urls="+url)
+		sub = withFlags(sub, "--enable-pprof", "--listen-client-http-urls="+url)
 		sub = withQuota(sub, mixQuotaBytes)
 		b, err := s.start(ctx, sub, conditions{tls: true, oneMember: true})
 		if err != nil {
@@ -58,12 +59,11 @@ func measureManyCores(ctx context.Context, s *session) error {
 		if err != nil {
 			return err
 		}
-		defer c.mix.clients.close()
 		traced[sub.name] = tracedMember{c, url + "/debug/pprof/"}
 	}
 	return s.compare(ctx, []line{
 		{Condition: manyCoresTitle, Metric: manyCoresMetric, Format: "%.0f"},
-		{Condition: manyCoresTitle, Metric: mixCPUMetric, Format: "%.0f"},
+		{Condition: manyCoresTitle, Metric: serverCPUMetric, Format: "%.0f"},
 	}, func(sub subject) ([]float64, error) {
 		load, trace, err := traced[sub.name].traceMix(ctx, s.steady)
 		if err != nil {
@@ -85,7 +85,7 @@ func (m tracedMember) traceMix(ctx context.Context, d time.Duration) (cost, []by
 	var recording sync.WaitGroup
 	recording.Go(func() { trace, traceErr = m.download(ctx, "trace"+query) })
 	recording.Go(func() { _, profileErr = m.download(ctx, "profile"+query) })
-	pause(ctx, traceMargin)
+	wait.For(ctx, traceMargin)
 	load, err := m.run(ctx, 0, d)
 	recording.Wait()
 	return load, trace, errors.Join(err, traceErr, profileErr)
@@ -97,7 +97,7 @@ func (m tracedMember) download(ctx context.Context, path string) ([]byte, error)
 		return nil, err
 	}
 	client := http.Client{Transport: &http.Transport{
-		TLSClientConfig: m.bed.certs.config, DisableKeepAlives: true,
+		TLSClientConfig: m.bed.TLS, DisableKeepAlives: true,
 	}}
 	resp, err := client.Do(req)
 	if err != nil {

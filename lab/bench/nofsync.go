@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"slices"
 
 	"github.com/kvorum/kvorum/hammer"
 )
@@ -15,11 +14,10 @@ const (
 
 // measureNoFsync runs a member as envtest does.
 func measureNoFsync(ctx context.Context, s *session) error {
-	return s.compareRuns(ctx, toolPutFactor*s.runs, []line{
+	return s.compareRuns(ctx, s.subjects, toolPutFactor*s.runs, []line{
 		{Condition: noFsyncTitle, Metric: rateMetric, Format: "%.0f", AtLeast: 1.2},
 	}, func(sub subject) ([]float64, error) {
-		sub.system.Extra = append(slices.Clip(sub.system.Extra), "--unsafe-no-fsync")
-		b, err := s.start(ctx, sub, conditions{oneMember: true})
+		b, err := s.start(ctx, withFlags(sub, "--unsafe-no-fsync"), conditions{oneMember: true})
 		if err != nil {
 			return nil, err
 		}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -31,7 +32,7 @@ func (l line) wins() bool {
 
 // headlineSections returns the generated parts of the pages.
 func (r results) headlineSections() []section {
-	lines := r.allLines()
+	lines := slices.Clone(r.Lines)
 	sortByPart(lines)
 	return []section{
 		{"README.md", marksNamed("claims"), r.claims()},

@@ -45,7 +45,7 @@ func parts() (all []part) {
 	add("failover", "time to recover from a leader kill", measureFailover)
 	add(fairnessName, "one user's latency and leases during another's flood", measureFairness)
 	for _, r := range saturationRows {
-		add(r.name, r.row(false).title, r.measure)
+		add(r.name, r.title, r.measure)
 	}
 	add("mix", "cost of the Kubernetes mix at --mix-rates", measureMix)
 	add(compactionsName, "the Kubernetes mix across four compactions", compactions(4))
@@ -191,7 +191,6 @@ const productionUsage = `Compare Kvorum with etcd under production conditions.
 Usage:
   go run . [production] [flags]
   go run . headline [flags]    measure the figures of the README and the performance page
-  go run . remote [flags]      load a cluster on other machines
   go run . raftdemo [flags]    repeat the experiments of examples/raftdemo
 
 Examples:
@@ -280,7 +279,6 @@ func parseProduction(args []string, stderr io.Writer) (o productionOptions, err 
 		})
 	}
 	slices.Sort(o.matrix.rates)
-	longest := max(lowRateFactor*o.matrix.duration, o.steady) + leadIn
 	switch {
 	case flags.NArg() > 0:
 		err = fmt.Errorf("unexpected argument %q", flags.Arg(0))
@@ -288,10 +286,6 @@ func parseProduction(args []string, stderr io.Writer) (o productionOptions, err 
 		err = fmt.Errorf("--runs %d: must be between 1 and %d", o.runs, maxRuns)
 	case min(o.matrix.duration, o.steady) < minDuration:
 		err = fmt.Errorf("--duration and --memory-duration must be at least %v", minDuration)
-	case longest.Seconds()*float64(max(slices.Max(o.matrix.rates), objectsFootprint.rate)) >
-		maxOpenRequests:
-		err = fmt.Errorf("a run is limited to %d requests: reduce --rates, --duration or "+
-			"--memory-duration", maxOpenRequests)
 	case !(o.largeGB > 0 && o.largeGB <= maxLargeGB):
 		err = fmt.Errorf("--large-gb %g: must be positive and at most %d", o.largeGB, maxLargeGB)
 	case !(o.recoveryGB > 0 && o.recoveryGB <= maxLargeGB):
@@ -339,6 +333,11 @@ func runProduction(ctx context.Context, args []string, stdout, stderr io.Writer)
 // runSession runs the selected parts and prints their results. A part that fails does not stop the
 // others.
 func runSession(ctx context.Context, o productionOptions, stdout, stderr io.Writer) (err error) {
+	hasDelays := slices.ContainsFunc(o.parts, func(p part) bool { return p.name == latencyName }) &&
+		slices.Max(o.matrix.rtts)+slices.Max(o.matrix.syncs) > 0
+	if hasDelays && os.Geteuid() != 0 {
+		return runAsRoot(ctx, stdout, stderr)
+	}
 	s := &session{productionOptions: o}
 	s.progress = &progress{out: stderr, start: time.Now(), patience: s.patience}
 	if s.dir, err = os.MkdirTemp(s.parent, "kvorum-bench-"); err != nil {
@@ -350,6 +349,10 @@ func runSession(ctx context.Context, o productionOptions, stdout, stderr io.Writ
 	}
 	s.measured.unfinished = map[string]bool{}
 	for _, p := range s.parts {
+		if p.requiresKvorum() && !slices.Contains(s.systems, kvorumName) {
+			s.progress.step("%s skipped: it requires %s in --systems", p.name, kvorumName)
+			continue
+		}
 		s.part, s.measured.unfinished[p.name] = p.name, true
 		if failure := p.measure(ctx, s); failure == nil {
 			delete(s.measured.unfinished, p.name)
@@ -403,13 +406,6 @@ func (s *session) prepare(ctx context.Context) (err error) {
 
 // partDir returns a directory that is removed after the running part.
 func (s *session) partDir() string { return filepath.Join(s.dir, s.part) }
-
-func (s *session) names() (names []string) {
-	for _, sub := range s.subjects {
-		names = append(names, sub.name)
-	}
-	return names
-}
 
 // record adds lines to the results of the running part.
 func (s *session) record(lines ...line) error {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"time"
@@ -19,12 +18,4 @@ type progress struct {
 // step prints one line with the time since the start.
 func (p *progress) step(format string, args ...any) {
 	fmt.Fprintf(p.out, "%6.0fs  %s\n", time.Since(p.start).Seconds(), fmt.Sprintf(format, args...))
-}
-
-// pause waits for a duration, or until ctx is done.
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }

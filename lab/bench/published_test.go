@@ -21,7 +21,7 @@ func TestPublishedResults(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, l := range r.allLines() {
+		for _, l := range r.Lines {
 			if file == headlineFile && r.Origins[l.Commit].Version == "" {
 				t.Errorf("%s: %s has no version", l.Condition, l.Metric)
 			}

@@ -203,30 +203,30 @@ func (r *recovery) timeStep(ctx context.Context, step recoveryStep) (time.Durati
 	return time.Since(began), err
 }
 
-// listingBy returns a step that lists all pods in pages, at the revision of the first page.
+// listingBy returns a step that lists all pods.
 func listingBy(list listMethod) func(*recovery, context.Context) error {
 	return func(r *recovery, ctx context.Context) error {
-		listed := 0
-		for from, revision, more := podPrefix, int64(0), true; more; {
-			resp, err := list(ctx, r.clients[0], from, clientv3.WithLimit(recoveryPageKeys),
-				clientv3.WithRange(clientv3.GetPrefixRangeEnd(podPrefix)),
-				clientv3.WithRev(revision))
-			if err != nil {
-				return err
-			}
-			if len(resp.Kvs) == 0 {
-				break
-			}
-			if revision == 0 {
-				revision = resp.Header.Revision
-			}
-			listed += len(resp.Kvs)
-			from, more = string(resp.Kvs[len(resp.Kvs)-1].Key)+"\x00", resp.More
-		}
-		if listed != r.pods {
+		listed, err := listPods(ctx, r.clients[0], list)
+		if err == nil && listed != r.pods {
 			return fmt.Errorf("listed %d of %d pods", listed, r.pods)
 		}
-		return nil
+		return err
+	}
+}
+
+// listPods lists all pods in pages, at the revision of the first page.
+func listPods(ctx context.Context, c *clientv3.Client, list listMethod) (listed int, err error) {
+	for from, revision := podPrefix, int64(0); ; {
+		resp, err := list(ctx, c, from, clientv3.WithLimit(recoveryPageKeys),
+			clientv3.WithRange(clientv3.GetPrefixRangeEnd(podPrefix)), clientv3.WithRev(revision))
+		if err != nil {
+			return listed, err
+		}
+		if listed += len(resp.Kvs); !resp.More {
+			return listed, nil
+		}
+		revision = cmp.Or(revision, resp.Header.Revision)
+		from = string(resp.Kvs[len(resp.Kvs)-1].Key) + "\x00"
 	}
 }
 
@@ -298,7 +298,7 @@ func (r *recovery) swapLast(ctx context.Context) error {
 }
 
 func reconfigure(ctx context.Context, change func() error) error {
-	for began := time.Now(); ; pause(ctx, time.Second) {
+	for began := time.Now(); ; wait.For(ctx, time.Second) {
 		if err := change(); err == nil || ctx.Err() != nil || time.Since(began) > reconfigureMax {
 			return err
 		}

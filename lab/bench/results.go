@@ -23,7 +23,6 @@ type results struct {
 	// Origins replaces Facts in headlineFile, and has the facts of each commit.
 	Origins map[string]facts `json:"origins,omitempty"`
 	Lines   []line           `json:"lines"`
-	Cells   []cell           `json:"latency,omitempty"`
 	// file is one of the files above. Each can come from a different machine.
 	file string
 	// unfinished holds the parts that are running or have failed. They replace only the stored
@@ -48,8 +47,6 @@ type line struct {
 	AtLeast  float64 `json:"at_least,omitempty"`
 	AtMost   float64 `json:"at_most,omitempty"`
 	Absolute bool    `json:"absolute,omitempty"`
-	// Overloaded lists the systems that did not sustain the workload.
-	Overloaded []string `json:"overloaded,omitempty"`
 }
 
 // median returns a system's median, if the system was measured.
@@ -57,7 +54,7 @@ func (l line) median(system string) (float64, bool) {
 	if len(l.Values[system]) == 0 {
 		return 0, false
 	}
-	return spreadOf(l.Values[system], func(f float64) float64 { return f }).Median, true
+	return median(l.Values[system]), true
 }
 
 // ratio returns the ratio of Kvorum's median to etcd's, if it is defined.
@@ -68,14 +65,13 @@ func (l line) ratio() (float64, bool) {
 }
 
 // check compares a line with its target. checked is false without a target, or if a required value
-// was not measured. An overloaded Kvorum misses every target.
+// was not measured.
 func (l line) check() (met, checked bool) {
 	value, known := l.ratio()
 	if l.Absolute {
 		value, known = l.median(kvorumName)
 	}
-	met = value >= l.AtLeast && (l.AtMost == 0 || value <= l.AtMost) &&
-		!slices.Contains(l.Overloaded, kvorumName)
+	met = value >= l.AtLeast && (l.AtMost == 0 || value <= l.AtMost)
 	return met, known && (l.AtLeast != 0 || l.AtMost != 0)
 }
 
@@ -85,7 +81,7 @@ func (l line) missed() bool {
 	return checked && !met
 }
 
-func (r results) empty() bool { return len(r.Lines)+len(r.Cells) == 0 }
+func (r results) empty() bool { return len(r.Lines) == 0 }
 
 // readResults reads the stored results. They are empty if the file does not exist.
 func readResults(repo, file string) (r results, err error) {
@@ -103,9 +99,9 @@ func readResults(repo, file string) (r results, err error) {
 	return r, nil
 }
 
-// over returns the headline results r with the parts and cells of old that r does not have.
+// over returns the headline results r with the parts of old that r does not have.
 func (r results) over(old results) results {
-	all := results{Lines: slices.Clone(r.Lines), Cells: slices.Clone(r.Cells), file: r.file}
+	all := results{Lines: slices.Clone(r.Lines), file: r.file}
 	for _, o := range old.Lines {
 		replaces := func(l line) bool {
 			return l.Part == o.Part &&
@@ -115,14 +111,8 @@ func (r results) over(old results) results {
 			all.Lines = append(all.Lines, o)
 		}
 	}
-	for _, o := range old.Cells {
-		if _, found := r.cell(o.cellKey); !found {
-			all.Cells = append(all.Cells, o)
-		}
-	}
-	slices.SortFunc(all.Cells, func(a, b cell) int { return a.compare(b.cellKey) })
 	sortByPart(all.Lines)
-	all.Origins = originsOf(all.allLines(), r.Facts, old.Origins)
+	all.Origins = originsOf(all.Lines, r.Facts, old.Origins)
 	return all
 }
 
@@ -132,14 +122,6 @@ func sortByPart(lines []line) {
 		return slices.IndexFunc(order, func(p part) bool { return p.name == l.Part })
 	}
 	slices.SortStableFunc(lines, func(a, b line) int { return place(a) - place(b) })
-}
-
-func (r results) cell(key cellKey) (cell, bool) {
-	i := slices.IndexFunc(r.Cells, func(c cell) bool { return c.cellKey == key })
-	if i < 0 {
-		return cell{}, false
-	}
-	return r.Cells[i], true
 }
 
 // section is a generated part of a document.

@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/kvorum/kvorum/hammer"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/util/wait"
-	"github.com/kvorum/kvorum/lab/bench/rpc"
+	"github.com/kvorum/kvorum/lab/load/rpc"
 )
 
 const (
@@ -98,22 +100,7 @@ func (s scenario) run(ctx context.Context, b *testbed, number int) (scenarioResu
 		u, failure := m.Usage()
 		err, r.result.peakBytes = errors.Join(err, failure), max(r.result.peakBytes, u.PeakBytes)
 	}
-	return r.result, errors.Join(err, err1, err2, b.awaitCleanup(), ctx.Err())
-}
-
-// awaitCleanup waits briefly for the work that a run has left behind, which would disturb the next.
-func (b *testbed) awaitCleanup() error {
-	const interval, attempts = 30 * time.Millisecond, 30
-	var before time.Duration
-	for range attempts {
-		u, err := b.Usage()
-		if err != nil || u.CPU-before <= interval/3 {
-			return err
-		}
-		before = u.CPU
-		time.Sleep(interval)
-	}
-	return nil
+	return r.result, errors.Join(err, err1, err2, b.awaitIdle(ctx), ctx.Err())
 }
 
 // stall stops a member repeatedly, as a busy machine would, until ctx is done.
@@ -144,7 +131,7 @@ func (r *scenarioRun) connect(host int) *rpc.Conn {
 		host = 0
 	}
 	from := &net.TCPAddr{IP: net.IPv4(127, 1, byte(host/250), byte(1+host%250))}
-	c, err := rpc.DialFrom(r.ctx, from, r.endpoint, nil)
+	c, err := rpc.Dial(r.ctx, rpc.From(from), r.endpoint, nil)
 	if r.check(err); err == nil {
 		context.AfterFunc(r.ctx, c.Close)
 	}
@@ -164,7 +151,7 @@ func (r *scenarioRun) send(c *rpc.Conn, req request, done func()) {
 
 // call sends a request and waits for the response.
 func (r *scenarioRun) call(c *rpc.Conn, req request) {
-	r.sendAll(c, 1, func(int, []byte) request { return req })
+	r.check(req.check(c.Call(r.ctx, req.method, req.message)))
 }
 
 // sendAll sends requests at once, and returns the time until the last response.
@@ -183,14 +170,15 @@ func (r *scenarioRun) sendAll(c *rpc.Conn, count int, next requests) time.Durati
 func (r *scenarioRun) pace(
 	c *rpc.Conn, rate int, duration time.Duration, next requests,
 ) time.Duration {
-	took, began := make([]time.Duration, int(float64(rate)*duration.Seconds())), time.Now()
-	var open sync.WaitGroup
-	open.Add(len(took))
-	for n := range took {
-		time.Sleep(time.Until(began.Add(time.Duration(n) * time.Second / time.Duration(rate))))
-		sent := time.Now()
-		r.send(c, next(n, nil), func() { took[n] = time.Since(sent); open.Done() })
+	var sent atomic.Int64
+	res, err := workers(func(int) hammer.ClientFunc {
+		return func(context.Context) (string, error) {
+			r.call(c, next(int(sent.Add(1))-1, nil))
+			return "request", nil // call has counted a failure
+		}
+	}).run(r.ctx, openLoop(rate, duration))
+	if r.check(err); err != nil {
+		return 0
 	}
-	open.Wait()
-	return percentile(took, 50)
+	return res.All.Latency.P50
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 const (
@@ -27,7 +29,7 @@ func measureScrub(ctx context.Context, s *session) error {
 // scrub compares the medians of windows of equal length, because a longer window would include more
 // merges.
 func (l largeStore) scrub(ctx context.Context) error {
-	pause(ctx, scrubDelay)
+	wait.For(ctx, scrubDelay)
 	began := time.Now()
 	var took time.Duration
 	window := func() (float64, error) {

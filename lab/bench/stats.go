@@ -1,26 +1,25 @@
 package main
 
 import (
-	"cmp"
 	"slices"
+	"time"
 )
 
-// spread is the median, minimum and maximum of several runs.
-type spread struct {
-	Median float64
-	Min    float64
-	Max    float64
-}
-
-// spreadOf computes the spread of value over samples, which must not be empty.
-func spreadOf[T any](samples []T, value func(T) float64) spread {
-	xs := make([]float64, 0, len(samples))
-	for _, s := range samples {
-		xs = append(xs, value(s))
-	}
-	slices.SortFunc(xs, cmp.Compare[float64])
-	n := len(xs)
-	return spread{Median: (xs[(n-1)/2] + xs[n/2]) / 2, Min: xs[0], Max: xs[n-1]}
+// median returns the median of values, which must not be empty.
+func median(values []float64) float64 {
+	sorted, n := slices.Sorted(slices.Values(values)), len(values)
+	return (sorted[(n-1)/2] + sorted[n/2]) / 2
 }
 
 func mib(bytes int64) float64 { return float64(bytes) / (1 << 20) }
+
+// percentile sorts took and returns percentile p, which is below 100, or 0 if took is empty.
+func percentile(took []time.Duration, p int) time.Duration {
+	if len(took) == 0 {
+		return 0
+	}
+	slices.Sort(took)
+	return took[len(took)*p/100]
+}
+
+func millis(d time.Duration) float64 { return d.Seconds() * 1e3 }

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -17,10 +15,6 @@ import (
 // measureTenants measures how a flood in one logical cluster, and the loss of a machine, affect the
 // clusters. etcd has no equivalent.
 func measureTenants(ctx context.Context, s *session) error {
-	i := slices.IndexFunc(s.subjects, func(sub subject) bool { return sub.name == kvorumName })
-	if i < 0 {
-		return errors.New("this part measures only Kvorum: add it to --systems")
-	}
 	const flood = "one logical cluster at 200 requests/s while another on the same machines floods"
 	lines := []line{
 		{Condition: flood, Metric: "p99 before the flood, ms", Format: "%.2f"},
@@ -35,22 +29,15 @@ func measureTenants(ctx context.Context, s *session) error {
 			Absolute: true,
 		},
 	}
-	for range s.runs {
-		values, err := s.floodNeighbor(ctx, s.subjects[i])
+	kvorum := []subject{s.tools.subject}
+	return s.compareRuns(ctx, kvorum, s.runs, lines, func(sub subject) ([]float64, error) {
+		values, err := s.floodNeighbor(ctx, sub)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		outage, err := s.killMachine(ctx, s.subjects[i])
-		if err != nil {
-			return err
-		}
-		for i, value := range append(values, millis(outage)) {
-			lines[i].Values = map[string][]float64{
-				kvorumName: append(lines[i].Values[kvorumName], value),
-			}
-		}
-	}
-	return s.record(lines...)
+		outage, err := s.killMachine(ctx, sub)
+		return append(values, millis(outage)), err
+	})
 }
 
 // floodNeighbor is the workload of measureFairness, with the two users in separate clusters.
@@ -60,12 +47,12 @@ func (s *session) floodNeighbor(ctx context.Context, sub subject) ([]float64, er
 	if err != nil {
 		return nil, err
 	}
-	victim, err := newGenerator(ctx, t.endpoints[0][1:2], 1, nil)
+	victim, err := t.beds[0].newGenerator(ctx, t.endpoints[0][1:2], 1)
 	if err != nil {
 		return nil, err
 	}
 	defer victim.close()
-	flooder, err := newGenerator(ctx, t.endpoints[1], floodConns, nil)
+	flooder, err := t.beds[0].newGenerator(ctx, t.endpoints[1], floodConns)
 	if err != nil {
 		return nil, err
 	}
@@ -76,12 +63,7 @@ func (s *session) floodNeighbor(ctx context.Context, sub subject) ([]float64, er
 	}
 	quiet, err1 := victimTail(ctx, victim, s.steady)
 	before, err2 := termOf(ctx, t.endpoints[0][1])
-	var served atomic.Int64
-	flooder.flood(floodWriters, writes, &served)
-	flooder.flood(floodReaders, firstKeysRequests(floodKeys), &served)
-	flooded, err3 := victimTail(ctx, victim, s.steady)
-	rate := float64(served.Load()) / s.steady.Seconds()
-	flooder.close()
+	flooded, rate, err3 := victimTailInFlood(ctx, victim, flooder, s.steady)
 	after, err4 := termOf(ctx, t.endpoints[0][1])
 	return []float64{
 		millis(quiet), millis(flooded), float64(flooded) / float64(quiet), float64(after - before),
@@ -134,7 +116,7 @@ func (s *session) killMachine(ctx context.Context, sub subject) (time.Duration, 
 	}
 	wait.For(ctx, clustersWarmUp)
 	began := time.Now()
-	err = t.processes[0].Members[0].Kill()
+	err = t.beds[0].Members[0].Kill()
 	close(killed)
 	writing.Wait()
 	return time.Since(began), errors.Join(append(errs, err)...)

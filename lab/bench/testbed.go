@@ -4,31 +4,42 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/lab/bench/delay"
+	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/lab/faults"
+	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/load/rpc"
 )
 
 // conditions describes the environment of a cluster.
 type conditions struct {
 	// tls requires mutual TLS from clients and peers.
 	tls bool
-	// rtt is added to each round trip between members, and sync to each fsync and fdatasync.
+	// rtt is added to each round trip between members, and sync to each sync of a member's disk.
 	rtt, sync time.Duration
 	// oneMember starts a single member instead of three.
 	oneMember bool
+	// separateHosts gives each member its own loopback address, as logical clusters require.
+	separateHosts bool
 }
 
 // testbed is a running cluster under given conditions.
 type testbed struct {
 	*procs.Cluster
-	certs certs
-	delay *delay.Process // nil without delays
-	dir   string
+	harness.Certificates
+	dir string
+	// dial connects to a member. With a network delay, nothing else can reach the members.
+	dial    rpc.DialFunc
+	network *faults.Switch // nil without a network delay
+	disks   []*faults.Disk
 }
 
 // start starts a fresh cluster and waits until it is ready. The caller must stop it.
@@ -37,8 +48,8 @@ func (s *session) start(ctx context.Context, sub subject, c conditions) (*testbe
 	if err != nil {
 		return nil, err
 	}
-	b := &testbed{dir: dir}
-	if err = b.launch(sub.system, c); err == nil {
+	b := &testbed{dir: dir, dial: rpc.From(nil)}
+	if err = b.launch(sub, c); err == nil {
 		err = b.Ready(ctx)
 	}
 	if err != nil {
@@ -51,11 +62,11 @@ func (s *session) start(ctx context.Context, sub subject, c conditions) (*testbe
 // testbeds holds a cluster for each system, by name. Only one is under load at a time.
 type testbeds map[string]*testbed
 
-// startForKubernetes starts clusters with mTLS and a large quota. The caller must stop them.
-func (s *session) startForKubernetes(ctx context.Context, subjects []subject) (testbeds, error) {
+// startAll starts a cluster of each system. The caller must stop them.
+func (s *session) startAll(ctx context.Context, all []subject, c conditions) (testbeds, error) {
 	beds := testbeds{}
-	for _, sub := range subjects {
-		b, err := s.start(ctx, withQuota(sub, mixQuotaBytes), conditions{tls: true})
+	for _, sub := range all {
+		b, err := s.start(ctx, sub, c)
 		if err != nil {
 			beds.stop()
 			return nil, err
@@ -65,99 +76,132 @@ func (s *session) startForKubernetes(ctx context.Context, subjects []subject) (t
 	return beds, nil
 }
 
+// startForKubernetes starts clusters with mTLS and a large quota. The caller must stop them.
+func (s *session) startForKubernetes(ctx context.Context) (testbeds, error) {
+	var all []subject
+	for _, sub := range s.subjects {
+		all = append(all, withQuota(sub, mixQuotaBytes))
+	}
+	return s.startAll(ctx, all, conditions{tls: true})
+}
+
 func (beds testbeds) stop() {
 	for _, b := range beds {
 		b.stop()
 	}
 }
 
-func (b *testbed) launch(system procs.System, c conditions) (err error) {
-	if c.tls {
-		if b.certs, err = newCerts(b.dir); err != nil {
-			return fmt.Errorf("failed to create certificates: %w", err)
-		}
-	}
-	size := members
+func (b *testbed) launch(sub subject, c conditions) (err error) {
+	cfg := procs.Config{Size: members, Dir: b.dir}
 	if c.oneMember {
-		size = 1
+		cfg.Size = 1
 	}
-	b.Cluster, err = procs.New(procs.Config{System: system, Size: size, Dir: b.dir})
-	if err != nil {
-		return err
-	}
-	routes, err := b.configure(c)
-	if err != nil {
-		return err
-	}
-	startMembers := func() {
-		for _, m := range b.Members {
-			err = errors.Join(err, m.Start())
+	if c.separateHosts {
+		if cfg.Addresses, err = procs.HostAddresses(cfg.Size); err != nil {
+			return err
 		}
 	}
-	if c.rtt == 0 && c.sync == 0 {
-		startMembers()
+	var hosts []string
+	if c.rtt > 0 {
+		if b.network, err = faults.NewSwitch(cfg.Size, 0); err != nil {
+			return err
+		}
+		b.network.Set(faults.LinkFaults{DelayLeast: c.rtt / 2, DelayMost: c.rtt / 2})
+		b.dial = b.network.Dial
+		for i := range cfg.Size {
+			hosts = append(hosts, b.network.Address(i))
+			cfg.Addresses = append(cfg.Addresses, hosts[i]+":2379", hosts[i]+":2380")
+		}
+	}
+	if c.tls {
+		var flags []string
+		b.Certificates, flags = harness.MutualTLS.Issue(panicking{}, b.dir, hosts...)
+		sub = withFlags(sub, flags...)
+	}
+	cfg.System = sub.system
+	if b.Cluster, err = procs.New(cfg); err != nil {
 		return err
 	}
-	b.delay, err = delay.Start(delay.Config{Routes: routes, OneWay: c.rtt / 2, Sync: c.sync})
-	if err == nil {
-		b.delay.Launch(startMembers)
+	for i, m := range b.Members {
+		if c.sync > 0 {
+			if err := b.slowSyncs(m.Dir, c.sync); err != nil {
+				return err
+			}
+		}
+		if err := b.startMember(i); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
-// configure adapts the members' flags to the conditions. With a network delay, each member
-// advertises a proxy in place of its peer address; configure returns the routes of these proxies.
-func (b *testbed) configure(c conditions) (map[netip.AddrPort]netip.AddrPort, error) {
-	routes := map[netip.AddrPort]netip.AddrPort{}
-	var proxied []string
-	if c.rtt > 0 {
-		proxies, err := procs.FreePorts(len(b.Members))
-		if err != nil {
-			return nil, err
-		}
-		for i, m := range b.Members {
-			routes[netip.MustParseAddrPort(proxies[i])] = netip.MustParseAddrPort(m.Peer)
-			proxied = append(proxied, m.Peer, proxies[i])
+// startMember starts a member for the first time.
+func (b *testbed) startMember(i int) error {
+	m := b.Members[i]
+	if b.TLS != nil {
+		for n, flag := range m.Command {
+			m.Command[n] = strings.ReplaceAll(flag, "=http://", "=https://")
 		}
 	}
-	advertise := strings.NewReplacer(proxied...)
-	for _, m := range b.Members {
-		for i, flag := range m.Command {
-			if strings.HasPrefix(flag, "--initial-") {
-				flag = advertise.Replace(flag)
-			}
-			if c.tls {
-				flag = strings.ReplaceAll(flag, "=http://", "=https://")
-			}
-			m.Command[i] = flag
-		}
-		m.Command = append(m.Command, b.certs.serverFlags()...)
+	if b.network == nil {
+		return m.Start()
 	}
-	return routes, nil
+	return b.network.Within(i, func() error { return m.Start() })
 }
+
+// slowSyncs mounts a disk at dir whose syncs take longer.
+func (b *testbed) slowSyncs(dir string, added time.Duration) error {
+	below := dir + ".below"
+	if err := errors.Join(os.Mkdir(dir, 0o700), os.Mkdir(below, 0o700)); err != nil {
+		return err
+	}
+	disk, err := faults.MountDisk(below, dir)
+	if err != nil {
+		return err
+	}
+	disk.Set(faults.DiskFaults{SlowSync: added})
+	b.disks = append(b.disks, disk)
+	return nil
+}
+
+// panicking implements certtest.T. Certificates fail only if the new directory is not writable.
+type panicking struct{}
+
+func (panicking) Helper()           {}
+func (panicking) Fatal(args ...any) { panic(fmt.Sprint(args...)) }
 
 // stop kills the cluster and deletes its data.
 func (b *testbed) stop() {
 	if b.Cluster != nil {
 		b.Kill()
 	}
-	if b.delay != nil {
-		b.delay.Stop()
+	for _, disk := range b.disks {
+		_ = disk.Close() // A remaining mount fails the removal of the session's directory.
+	}
+	if b.network != nil {
+		b.network.Close()
 	}
 	_ = os.RemoveAll(b.dir) // The session's directory is removed at the end in any case.
 }
 
+// dialOptions returns the options that the function dial needs for this cluster.
+func (b *testbed) dialOptions() []grpc.DialOption {
+	options := []grpc.DialOption{grpc.WithContextDialer(b.dial)}
+	if b.TLS != nil {
+		options = append(options, grpc.WithTransportCredentials(credentials.NewTLS(b.TLS)))
+	}
+	return options
+}
+
 // leaderFirst returns the client addresses, starting with the leader's.
 func (b *testbed) leaderFirst(ctx context.Context) ([]string, error) {
-	leader, err := findLeader(ctx, b.Endpoints(), b.certs.dialOptions()...)
-	return rotate(b.Endpoints(), leader), err
+	leader, err := findLeader(ctx, b.Endpoints(), b.dialOptions()...)
+	return slices.Concat(b.Endpoints()[leader:], b.Endpoints()[:leader]), err
 }
 
 // fill writes each of count keys once.
 func (b *testbed) fill(ctx context.Context, clients, count, size int) error {
-	ctx, cancel := context.WithTimeout(ctx, runTimeout)
-	defer cancel()
-	g, err := newGenerator(ctx, b.Endpoints(), members, b.certs.config)
+	g, err := b.newGenerator(ctx, b.Endpoints(), members)
 	if err != nil {
 		return err
 	}
@@ -169,10 +213,18 @@ func (b *testbed) fill(ctx context.Context, clients, count, size int) error {
 	return nil
 }
 
-// delayStats returns the work of the delay process since the previous call.
-func (b *testbed) delayStats() (delay.Stats, error) {
-	if b.delay == nil {
-		return delay.Stats{}, nil
+// awaitIdle waits for the work that a run has left behind, such as a lagging member's, so that it
+// takes no CPU time from the next run. After quietMax, that run starts anyway.
+func (b *testbed) awaitIdle(ctx context.Context) error {
+	const window, idleCPU, quietMax = 100 * time.Millisecond, 30 * time.Millisecond, 15 * time.Second
+	var before time.Duration
+	for range quietMax / window {
+		u, err := b.Usage()
+		if err != nil || u.CPU-before <= idleCPU {
+			return err
+		}
+		before = u.CPU
+		wait.For(ctx, window)
 	}
-	return b.delay.Stats()
+	return nil
 }

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"os"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // Cloud disks have a burst allowance, and become several times slower once a run has used it up.
@@ -81,7 +83,7 @@ func (s *session) unthrottled(ctx context.Context, run func() error) error {
 		if slow && s.progress.patience > 0 {
 			s.progress.step("the disk is throttled; waiting up to %v",
 				s.progress.patience.Round(time.Second))
-			pause(ctx, throttlePause)
+			wait.For(ctx, throttlePause)
 			s.progress.patience -= time.Since(began)
 			continue
 		}

@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 )
 
 const toolPutTitle = "etcd's `benchmark put`, 1000 clients"
@@ -30,19 +32,17 @@ func measureToolPut(ctx context.Context, s *session) error {
 		return err
 	}
 	total := s.scaled(keySpace)
-	beds := testbeds{}
+	beds, err := s.startAll(ctx, s.subjects, conditions{})
+	if err != nil {
+		return err
+	}
 	defer beds.stop()
-	for _, sub := range s.subjects {
-		b, err := s.start(ctx, sub, conditions{})
-		if err != nil {
-			return err
-		}
-		beds[sub.name] = b
+	for name, b := range beds {
 		if _, err := b.runToolPut(ctx, tool, total/4); err != nil {
-			return fmt.Errorf("%s: warm-up: %w", sub.name, err)
+			return fmt.Errorf("%s: warm-up: %w", name, err)
 		}
 	}
-	return s.compareRuns(ctx, toolPutFactor*s.runs, []line{
+	return s.compareRuns(ctx, s.subjects, toolPutFactor*s.runs, []line{
 		{Condition: toolPutTitle, Metric: rateMetric, Format: "%.0f", AtLeast: 2},
 		{Condition: toolPutTitle, Metric: p99Metric, Format: "%.0f"},
 	}, func(sub subject) ([]float64, error) {
@@ -64,7 +64,7 @@ func (b *testbed) runToolPut(ctx context.Context, tool string, total int) (toolR
 		fmt.Sprint("--key-size=", keySize), fmt.Sprint("--val-size=", valueSize),
 		"--sequential-keys", fmt.Sprint("--key-space-size=", keySpace),
 		fmt.Sprint("--total=", total))
-	cmd.SysProcAttr = dieWithParent()
+	cmd.SysProcAttr = procs.WithParent()
 	text, err := cmd.CombinedOutput()
 	if err != nil {
 		return toolReport{}, fmt.Errorf("etcd's benchmark tool failed: %w\n%s", err, text)

@@ -37,8 +37,7 @@ func measureUndo(ctx context.Context, s *session) error {
 		return err
 	}
 	defer os.RemoveAll(archive)
-	sub := s.tools.subject
-	sub.system.Extra = append([]string{"--archive=" + archive}, sub.system.Extra...)
+	sub := withFlags(s.tools.subject, "--archive="+archive)
 	bed, err := s.start(ctx, sub, conditions{oneMember: true})
 	if err != nil {
 		return err

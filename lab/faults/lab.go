@@ -39,7 +39,7 @@ type Lab struct {
 	cluster *procs.Cluster
 	network network // nil if network namespaces are unavailable
 	disks   []storage
-	proxies []*proxy
+	proxies []*Proxy
 	freezer *freezer // nil until Can is called for it, or if unavailable
 	// missing holds the reason why each unavailable facility is unavailable.
 	missing map[need]error
@@ -130,7 +130,7 @@ func (l *Lab) start(ctx context.Context, cfg Config) error {
 		return nil
 	}
 	for _, m := range l.cluster.Members {
-		d, err := openProxy(func(ctx context.Context) (net.Conn, error) {
+		d, err := openProxy("127.0.0.1:0", func(ctx context.Context) (net.Conn, error) {
 			return l.network.Dial(ctx, m.Client)
 		})
 		if err != nil {
@@ -179,7 +179,7 @@ func (l *Lab) Endpoints() []string {
 	}
 	var all []string
 	for _, d := range l.proxies {
-		all = append(all, d.address())
+		all = append(all, d.Address())
 	}
 	return all
 }
@@ -220,7 +220,7 @@ func (l *Lab) Keep() error {
 // end kills all members, and releases each disk with the given function.
 func (l *Lab) end(disk func(storage) error) error {
 	for _, d := range l.proxies {
-		d.close()
+		d.Close()
 	}
 	if l.cluster != nil {
 		for m := range l.disks { // a process that is blocked on a disk cannot exit

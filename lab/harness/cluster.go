@@ -3,7 +3,6 @@ package harness
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -15,7 +14,6 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/internal/testutil/certtest"
 )
 
 // DefaultPoll has a timeout that only ends a test that would otherwise hang.
@@ -66,11 +64,9 @@ type Cluster struct {
 	// former members.
 	Members, Created []*Member
 
-	// CA has issued Certificate, which members and clients present. Both require Security.
-	CA          *certtest.Authority
-	Certificate certtest.Pair
-	// TLS, User and Password are the credentials of new clients.
-	TLS            *tls.Config
+	// Certificates requires Security.
+	Certificates
+	// User and Password are the credentials of new clients.
 	User, Password string
 
 	abort    context.CancelCauseFunc
@@ -94,7 +90,9 @@ func NewCluster(t testing.TB, cfg Config) *Cluster {
 	c.Ctx, c.abort = context.WithCancelCause(t.Context())
 	t.Cleanup(c.close)
 	if cfg.Security != Plaintext {
-		c.issueCertificates()
+		var flags []string
+		c.Certificates, flags = cfg.Security.Issue(t, dir)
+		c.Flags = append(flags, c.Flags...)
 	}
 	for range cfg.Size {
 		c.Members = append(c.Members, c.NewMember())

@@ -2,9 +2,9 @@ package harness
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
-	"slices"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
@@ -27,26 +27,38 @@ const (
 // certifiedHosts is the number of loopback addresses for which the certificate is valid.
 const certifiedHosts = 32
 
-func (c *Cluster) issueCertificates() {
-	var hosts []string
+// Certificates is a CA and one certificate, which all members and clients of a cluster present.
+// The zero value means that TLS is off.
+type Certificates struct {
+	CA          *certtest.Authority
+	Certificate certtest.Pair
+	// TLS is the configuration of new clients.
+	TLS *tls.Config
+}
+
+// Issue writes new certificates to dir, and returns them with the members' TLS flags. They are
+// valid on loopback and for the given hosts.
+func (s Security) Issue(t certtest.T, dir string, hosts ...string) (Certificates, []string) {
 	for i := range certifiedHosts {
 		hosts = append(hosts, fmt.Sprint("127.0.0.", i+1))
 	}
-	c.CA = certtest.NewAuthority(c.T, c.Dir, "ca")
-	c.Certificate = c.CA.Issue("member", "member", hosts...)
-	ca, cert, key := c.CA.File, c.Certificate.Cert, c.Certificate.Key
+	authority := certtest.NewAuthority(t, dir, "ca")
+	pair := authority.Issue("member", "member", hosts...)
+	ca, cert, key := authority.File, pair.Cert, pair.Key
 	flags := []string{
 		"--cert-file=" + cert, "--key-file=" + key, "--peer-cert-file=" + cert,
 		"--peer-key-file=" + key, "--peer-trusted-ca-file=" + ca, "--peer-client-cert-auth",
 	}
 	client := tlsconfig.Options{TrustedCAFile: ca}
-	if c.Security == MutualTLS {
+	if s == MutualTLS {
 		flags = append(flags, "--trusted-ca-file="+ca, "--client-cert-auth")
 		client.CertFile, client.KeyFile = cert, key
 	}
 	config, err := client.Client()
-	Must(c.T, err)
-	c.Flags, c.TLS = slices.Concat(flags, c.Flags), config()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return Certificates{authority, pair, config()}, flags
 }
 
 // EnableAuth adds the user root and enables authentication. New clients then log in as root.

@@ -12,13 +12,19 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"testing"
 	"time"
 )
 
+// T is the part of testing.TB that the package uses, so that benchmarks can use it too. Fatal must
+// not return.
+type T interface {
+	Helper()
+	Fatal(args ...any)
+}
+
 // Authority is a certificate authority (CA) for tests.
 type Authority struct {
-	t    testing.TB
+	t    T
 	dir  string
 	key  *ecdsa.PrivateKey
 	cert *x509.Certificate
@@ -35,7 +41,7 @@ type Pair struct {
 }
 
 // NewAuthority creates a CA and writes its certificate to name.crt in dir.
-func NewAuthority(t testing.TB, dir, name string) *Authority {
+func NewAuthority(t T, dir, name string) *Authority {
 	t.Helper()
 	return newAuthority(t, dir, name, nil)
 }
@@ -47,7 +53,7 @@ func (a *Authority) NewIntermediate(name string) *Authority {
 	return newAuthority(a.t, a.dir, name, a)
 }
 
-func newAuthority(t testing.TB, dir, name string, parent *Authority) *Authority {
+func newAuthority(t T, dir, name string, parent *Authority) *Authority {
 	t.Helper()
 	a := &Authority{t: t, dir: dir, next: 100, File: filepath.Join(dir, name+".crt")}
 	template := &x509.Certificate{
@@ -77,7 +83,7 @@ func newAuthority(t testing.TB, dir, name string, parent *Authority) *Authority 
 }
 
 // LoadAuthority loads the CA in path.crt and path.key, which then issues files in dir.
-func LoadAuthority(t testing.TB, dir, path string) *Authority {
+func LoadAuthority(t T, dir, path string) *Authority {
 	t.Helper()
 	pair, err := tls.LoadX509KeyPair(path+".crt", path+".key")
 	if err != nil {
@@ -178,13 +184,13 @@ func (a *Authority) Revoke(file string, asPEM bool, serials ...*big.Int) string 
 }
 
 // Write replaces a file with one PEM block.
-func Write(t testing.TB, path, kind string, data []byte) {
+func Write(t T, path, kind string, data []byte) {
 	t.Helper()
 	Replace(t, path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: data}))
 }
 
 // Replace replaces a file atomically, as certificate rotation tools do.
-func Replace(t testing.TB, path string, data []byte) {
+func Replace(t T, path string, data []byte) {
 	t.Helper()
 	if err := os.WriteFile(path+".new", data, 0o600); err != nil {
 		t.Fatal(err)

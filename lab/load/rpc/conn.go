@@ -2,7 +2,7 @@
 //
 // The load generator shares its CPUs with the servers, and grpc-go spends more CPU on a request
 // than Kvorum does. This client has one goroutine per connection, none per request, and does not
-// decode responses. It supports calls with one request message, and no retries or deadlines.
+// decode responses. It supports calls with one request message, and no retries.
 package rpc
 
 import (
@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"runtime"
 	"sync"
 
 	"golang.org/x/net/http2"
@@ -71,28 +72,34 @@ type call struct {
 	used, received int
 }
 
-// Dial connects to address, with TLS unless config is nil.
-func Dial(ctx context.Context, address string, config *tls.Config) (*Conn, error) {
-	return DialFrom(ctx, nil, address, config)
+// DialFunc opens a TCP connection to an address.
+type DialFunc func(ctx context.Context, address string) (net.Conn, error)
+
+// From returns a DialFunc with a source address, which may be nil.
+func From(source net.Addr) DialFunc {
+	return func(ctx context.Context, address string) (net.Conn, error) {
+		return (&net.Dialer{LocalAddr: source}).DialContext(ctx, "tcp", address)
+	}
 }
 
-// DialFrom is like Dial with a source address.
-func DialFrom(
-	ctx context.Context, from net.Addr, address string, config *tls.Config,
-) (*Conn, error) {
+// Dial connects to address, with TLS unless config is nil.
+func Dial(ctx context.Context, dial DialFunc, address string, config *tls.Config) (*Conn, error) {
 	c := &Conn{
 		address: address, scheme: "http", stopped: make(chan struct{}), calls: map[uint32]*call{},
 		nextID: 1, window: defaultWindow, streamWindow: defaultWindow, maxStreams: math.MaxInt32,
 	}
-	dialer := &net.Dialer{LocalAddr: from}
-	dial := dialer.DialContext
-	if config != nil {
+	var err error
+	if c.conn, err = dial(ctx, address); err == nil && config != nil {
 		config = config.Clone()
 		config.NextProtos = []string{http2.NextProtoTLS}
-		dial, c.scheme = (&tls.Dialer{NetDialer: dialer, Config: config}).DialContext, "https"
+		config.ServerName, _, _ = net.SplitHostPort(address)
+		secure := tls.Client(c.conn, config)
+		c.conn, c.scheme = secure, "https"
+		if err = secure.HandshakeContext(ctx); err != nil {
+			_ = secure.Close()
+		}
 	}
-	var err error
-	if c.conn, err = dial(ctx, "tcp", address); err != nil {
+	if err != nil {
 		return nil, fmt.Errorf("failed to connect to %s: %w", address, err)
 	}
 	c.out, c.encoder = bufio.NewWriterSize(c.conn, bufferBytes), hpack.NewEncoder(&c.headers)
@@ -115,6 +122,31 @@ func (c *Conn) Close() {
 	<-c.stopped
 }
 
+// Address returns the server's address.
+func (c *Conn) Address() string { return c.address }
+
+// Call is like Go, but waits for the result or until ctx is done.
+func (c *Conn) Call(ctx context.Context, method string, message []byte) (int, error) {
+	var size int
+	result := make(chan error, 1)
+	err := c.enqueue(method, message, nil, func(responseBytes int, err error) {
+		size = responseBytes
+		result <- err
+	})
+	if err != nil {
+		return 0, err
+	}
+	// A batch of responses wakes many callers. The yield lets their next requests share a write.
+	runtime.Gosched()
+	c.flush()
+	select {
+	case err := <-result:
+		return size, err
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	}
+}
+
 // Go starts a call of a method such as "/etcdserverpb.KV/Put". It copies the encoded message. If it
 // returns nil, done is called exactly once, on the connection's goroutine.
 func (c *Conn) Go(method string, message []byte, done Done) error {
@@ -123,18 +155,27 @@ func (c *Conn) Go(method string, message []byte, done Done) error {
 
 // Stream is like Go, and calls onData whenever response data arrives. onData must not use c.
 func (c *Conn) Stream(method string, message []byte, onData func(), done Done) error {
+	defer c.flush()
+	return c.enqueue(method, message, onData, done)
+}
+
+func (c *Conn) enqueue(method string, message []byte, onData func(), done Done) error {
 	body := make([]byte, 1, 5+len(message)) // The first byte means "not compressed".
 	body = append(binary.BigEndian.AppendUint32(body, uint32(len(message))), message...)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.err != nil {
-		return c.err
+	if c.err == nil {
+		c.unsent = append(c.unsent, &call{method: method, body: body, onData: onData, done: done})
 	}
-	c.unsent = append(c.unsent, &call{method: method, body: body, onData: onData, done: done})
+	return c.err
+}
+
+func (c *Conn) flush() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if !c.reading {
 		_ = c.flushLocked() // runReader reports a broken connection.
 	}
-	return nil
 }
 
 // flushLocked sends as much of the unsent calls as the server's limits allow.

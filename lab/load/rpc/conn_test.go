@@ -35,7 +35,7 @@ func connect(t *testing.T) *Conn {
 	pb.RegisterKVServer(server, echo{})
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
-	c, err := Dial(t.Context(), l.Addr().String(), nil)
+	c, err := Dial(t.Context(), From(nil), l.Addr().String(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

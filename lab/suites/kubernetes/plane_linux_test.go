@@ -17,17 +17,11 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/internal/testutil/certtest"
 	"github.com/kvorum/kvorum/lab/harness/fakekubelet"
+	"github.com/kvorum/kvorum/lab/harness/kube"
 )
 
-const (
-	apiPort = "6443"
-	// adminToken authenticates the control plane components and the test. Pods have their own
-	// tokens.
-	adminToken = "admin-of-the-test"
-	issuer     = "https://kubernetes.default.svc"
-)
+const apiPort = "6443"
 
 // plane is a Kubernetes control plane backed by a Kvorum cluster, with a fake node.
 type plane struct {
@@ -36,6 +30,7 @@ type plane struct {
 	config string // kubeconfig for kubectl and helm
 	client *kubernetes.Clientset
 	agent  *agent
+	api    *kube.APIServer
 }
 
 // startPlane reruns the calling test in isolation and starts Kubernetes there. It returns nil in
@@ -60,8 +55,7 @@ func startPlane(t *testing.T) *plane {
 	t.Cleanup(storage.Kill)
 	p.startAPI(storage.Endpoints(), apiPort)
 	p.restrict()
-	p.start("kube-controller-manager", "--service-account-private-key-file="+p.file("sa.key"),
-		"--root-ca-file="+p.file("ca.crt"), "--controllers=*,-node-lifecycle-controller")
+	p.start("kube-controller-manager", "--controllers=*,-node-lifecycle-controller")
 	p.start("kube-scheduler")
 	p.agent = startAgent(t, p)
 	t.Logf("Kubernetes started in %v", time.Since(began).Round(time.Millisecond))
@@ -72,38 +66,26 @@ func (p *plane) file(name string) string { return filepath.Join(p.dir, name) }
 
 // startAPI starts the API server, and waits until it is ready.
 func (p *plane) startAPI(storage []string, port string, flags ...string) {
-	ca := certtest.NewAuthority(p.t, p.dir, "ca")
-	own := ca.Issue("api", "kube-apiserver", "127.0.0.1", "10.0.0.1", fakekubelet.NodeAddress)
-	accounts := ca.Issue("sa", "accounts")
-	must(p.t, os.WriteFile(p.file("tokens"), []byte(adminToken+",admin,admin,system:masters\n"),
-		0o600))
-	must(p.t, os.WriteFile(p.config, fmt.Appendf(nil, `apiVersion: v1
-kind: Config
-clusters: [{name: test, cluster: {server: "https://127.0.0.1:%s", certificate-authority: %s}}]
-users: [{name: admin, user: {token: %s}}]
-contexts: [{name: test, context: {cluster: test, user: admin}}]
-current-context: test
-`, port, ca.File, adminToken), 0o600))
-	api := p.run("kube-apiserver", append(flags,
-		"--etcd-servers=http://"+strings.Join(storage, ",http://"),
-		"--secure-port="+port, "--advertise-address="+fakekubelet.NodeAddress,
-		"--service-cluster-ip-range=10.0.0.0/16", "--authorization-mode=RBAC",
-		"--token-auth-file="+p.file("tokens"),
-		"--tls-cert-file="+own.Cert, "--tls-private-key-file="+own.Key,
-		"--service-account-issuer="+issuer, "--service-account-key-file="+accounts.Key,
-		"--service-account-signing-key-file="+accounts.Key, "--shutdown-delay-duration=0")...)
+	var err error
+	p.api, err = kube.Start(p.t.Context(), p.t, kube.Config{
+		Program: filepath.Join(*programs, "kube-apiserver"), Dir: p.dir, Port: port,
+		Storage:   []string{"http://" + strings.Join(storage, ",http://")},
+		Advertise: fakekubelet.NodeAddress, Flags: flags,
+	})
+	must(p.t, err)
+	p.t.Cleanup(func() {
+		for _, m := range p.api.Processes() {
+			if p.t.Failed() {
+				p.t.Logf("%s: %s", m.Name, m.LogTail())
+			}
+		}
+		p.api.Close()
+	})
 	config, err := clientcmd.BuildConfigFromFlags("", p.config)
 	must(p.t, err)
 	config.QPS, config.Burst = 500, 1000
 	p.client, err = kubernetes.NewForConfig(config)
 	must(p.t, err)
-	until(p.t, "the API server is ready", func(ctx context.Context) bool {
-		if !api.Running() {
-			p.t.Fatalf("the API server exited: %s", api.LogTail())
-		}
-		_, err := p.client.Discovery().RESTClient().Get().AbsPath("/readyz").DoRaw(ctx)
-		return err == nil
-	})
 }
 
 // restrict enforces the restricted Pod Security Standard and enables its warnings.
@@ -119,25 +101,7 @@ func (p *plane) restrict() {
 
 // start starts a control plane component that connects to the API server.
 func (p *plane) start(name string, flags ...string) {
-	p.run(name, append([]string{
-		"--kubeconfig=" + p.config, "--leader-elect=false", "--secure-port=0",
-	}, flags...)...)
-}
-
-// run runs a Kubernetes binary until the test ends.
-func (p *plane) run(name string, flags ...string) *procs.Member {
-	m := &procs.Member{
-		Name: name, Log: p.file(name + ".log"),
-		Command: append([]string{filepath.Join(*programs, name)}, flags...),
-	}
-	must(p.t, m.Start())
-	p.t.Cleanup(func() {
-		if p.t.Failed() {
-			p.t.Logf("%s: %s", name, m.LogTail())
-		}
-		_ = m.Kill() // It may have exited already.
-	})
-	return m
+	must(p.t, p.api.StartComponent(name, flags...))
 }
 
 func (p *plane) kubectl(args ...string) (string, error) {

@@ -126,8 +126,7 @@ func (u *undoPlane) serve(system procs.System, compaction time.Duration, flags .
 // startControllers starts the controller manager and the operator of the widgets.
 func (u *undoPlane) startControllers() {
 	// At the default of 20 requests a second, most of a test would be spent on deletions.
-	u.start("kube-controller-manager", "--service-account-private-key-file="+u.file("sa.key"),
-		"--root-ca-file="+u.file("ca.crt"), "--kube-api-qps=500", "--kube-api-burst=1000")
+	u.start("kube-controller-manager", "--kube-api-qps=500", "--kube-api-burst=1000")
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)

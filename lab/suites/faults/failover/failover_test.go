@@ -38,11 +38,13 @@ const (
 	stepMax = time.Minute
 )
 
-// faults lists the ways to disrupt a leader. The last two stop its clock and move it forward by an
-// hour.
-var faults = []string{"terminated", "killed", "frozen", "partitioned", "clock stopped", "clock ahead"}
+// disruptions lists the ways to disrupt a leader. The last two stop its clock and move it forward
+// by an hour.
+var disruptions = []string{
+	"terminated", "killed", "frozen", "partitioned", "clock stopped", "clock ahead",
+}
 
-// withoutClocks is the number of leading entries in faults that do not involve a clock.
+// withoutClocks is the number of leading entries in disruptions that do not involve a clock.
 const withoutClocks = 4
 
 // unaware lists the faults that the old leader cannot detect, so its worker overlaps with the new
@@ -51,13 +53,13 @@ var unaware = []string{"frozen", "clock stopped"}
 
 func TestOnlyOneLeads(t *testing.T) {
 	b, kvorum := harness.Builder(t), harness.Program(t, "kvorum")
-	dir, elector, possible := t.TempDir(), kvorum, faults[:withoutClocks]
+	dir, elector, possible := t.TempDir(), kvorum, disruptions[:withoutClocks]
 	if *clocks && runtime.GOOS+"/"+runtime.GOARCH != "linux/amd64" {
 		t.Log("SKIPPED: clock faults are only supported on linux/amd64")
 		*clocks = false
 	}
 	if *clocks {
-		elector, possible = buildWithClock(t, b.Repo, dir), faults
+		elector, possible = buildWithClock(t, b.Repo, dir), disruptions
 	}
 	store := harness.StartCluster(t, harness.Config{Size: 1})
 
@@ -188,7 +190,7 @@ func checkJournal(t *testing.T, dir string, mayOverlap map[int]bool) {
 
 // report logs the failover times.
 func report(t *testing.T, took map[string][]time.Duration) {
-	for _, how := range faults {
+	for _, how := range disruptions {
 		all := took[how]
 		if len(all) == 0 {
 			continue

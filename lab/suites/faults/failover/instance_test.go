@@ -14,14 +14,15 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/lab/faults"
 	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // instance is a kvorum elector with its worker.
 type instance struct {
 	*procs.Member
-	url   string // its HTTP status endpoint
-	proxy *proxy // to the store
+	url   string        // its HTTP status endpoint
+	proxy *faults.Proxy // to the store
 }
 
 func newInstance(t *testing.T, kvorum, dir, id, endpoint string) *instance {
@@ -29,13 +30,15 @@ func newInstance(t *testing.T, kvorum, dir, id, endpoint string) *instance {
 	addresses := harness.Ports(t, 1)
 	self, err := os.Executable()
 	must(t, err)
-	p := newProxy(t, endpoint)
+	p, err := faults.NewProxy("127.0.0.1:0", endpoint)
+	must(t, err)
+	t.Cleanup(p.Close)
 	return &instance{
 		Member: &procs.Member{
 			Name: id, Dir: dir, Log: filepath.Join(dir, id+".log"),
 			Command: []string{
 				kvorum, "elector", "--election=job", "--id=" + id, "--ttl=" + ttl.String(),
-				"--http=" + addresses[0], "--endpoints=" + p.address(), "--", self,
+				"--http=" + addresses[0], "--endpoints=" + p.Address(), "--", self,
 			},
 			Env:  []string{workerVariable + "=" + dir},
 			Died: func(err error) { t.Errorf("%s exited unexpectedly: %v", id, err) },
@@ -97,8 +100,7 @@ func (i *instance) disrupt(t *testing.T, how string, token int64, worker int) (r
 			waitForExit(t, worker)
 		}
 	case "partitioned":
-		i.proxy.set(true)
-		return func() { i.proxy.set(false) }
+		return i.proxy.Hold()
 	case "clock stopped":
 		must(t, i.Signal(clockStands))
 		return func() {

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -16,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/kvorum/kvorum/lab/faults"
 	"github.com/kvorum/kvorum/lab/harness"
 )
 
@@ -57,7 +56,7 @@ func startBehindProxies(t *testing.T, size int) (*trial, []*peerProxy) {
 		m.AdvertisedPeer = harness.Ports(t, 1)[0]
 		p := &peerProxy{address: m.AdvertisedPeer, backend: m.Peer}
 		must(t, p.start())
-		t.Cleanup(func() { p.stop() })
+		t.Cleanup(func() { p.Close() })
 		proxies = append(proxies, p)
 	}
 	b.StartReady(b.Members...)
@@ -73,7 +72,7 @@ func (b *trial) restartProxies(ctx context.Context, all []*peerProxy) error {
 	}
 	for _, restarted := range append(slices.Collect(slices.Chunk(all, 1)), all) {
 		for _, p := range restarted {
-			p.stop()
+			p.Close()
 		}
 		err := pause(ctx, downtime)
 		for _, p := range restarted {
@@ -92,7 +91,7 @@ func (b *trial) restartProxies(ctx context.Context, all []*peerProxy) error {
 
 // awaitConnections waits until every proxy carries a connection from each of the other members.
 func (b *trial) awaitConnections(ctx context.Context, all []*peerProxy) error {
-	incomplete := func(p *peerProxy) bool { return int(p.open.Load()) < b.Size-1 }
+	incomplete := func(p *peerProxy) bool { return p.Connections() < b.Size-1 }
 	for slices.ContainsFunc(all, incomplete) {
 		if err := pause(ctx, leaderPoll); err != nil {
 			return fmt.Errorf("waiting for the members to reconnect: %w", err)
@@ -205,47 +204,16 @@ func (b *trial) requestsAt(ctx context.Context, member int) (map[string]request,
 	}, err
 }
 
-// peerProxy forwards TCP connections to a member. While the member is down, it accepts connections
-// and closes them.
+// peerProxy is a proxy for a member's peer address that can be restarted.
 type peerProxy struct {
+	*faults.Proxy
 	address, backend string
-	open             atomic.Int64 // connections that reached the backend
-	// stop closes the listener and all connections.
-	stop func()
 }
 
 func (p *peerProxy) start() error {
-	l, err := net.Listen("tcp", p.address)
-	if err != nil {
-		return err
+	started, err := faults.NewProxy(p.address, p.backend)
+	if err == nil {
+		p.Proxy = started
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	p.stop = func() { _ = l.Close(); cancel(); running.Wait() }
-	running.Go(func() {
-		for {
-			conn, err := l.Accept()
-			if err != nil {
-				return
-			}
-			running.Go(func() { p.forward(ctx, conn) })
-		}
-	})
-	return nil
-}
-
-func (p *peerProxy) forward(ctx context.Context, outside net.Conn) {
-	defer outside.Close()
-	inside, err := net.Dial("tcp", p.backend)
-	if err != nil {
-		return
-	}
-	defer inside.Close()
-	p.open.Add(1)
-	defer p.open.Add(-1)
-	ctx, end := context.WithCancel(ctx)
-	defer end()
-	go func() { _, _ = io.Copy(inside, outside); end() }()
-	go func() { _, _ = io.Copy(outside, inside); end() }()
-	<-ctx.Done()
+	return err
 }

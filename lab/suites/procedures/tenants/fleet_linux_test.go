@@ -3,7 +3,6 @@ package tenants
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
 	"net/http"
@@ -16,10 +15,9 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/ops/clusterops"
-	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
-	"github.com/kvorum/kvorum/internal/testutil/certtest"
 	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/harness/kube"
 )
 
 var (
@@ -131,7 +129,7 @@ func (f *fleet) install() {
 	}
 	for i, urls := range all {
 		if i < 2 && *apiServer != "" {
-			f.addControlPlane(fmt.Sprint("api", i), urls)
+			f.addControlPlane(urls)
 		} else {
 			f.addClient(urls)
 		}
@@ -159,37 +157,22 @@ func (f *fleet) addClient(urls []string) {
 }
 
 // addControlPlane starts an API server, and creates ConfigMaps in it. They bypass its cache.
-func (f *fleet) addControlPlane(name string, urls []string) {
-	ca, port := certtest.NewAuthority(f.T, f.Dir, name+"-ca"), harness.Port(f.T)
-	own := ca.Issue(name, name, "127.0.0.1")
-	api := &procs.Member{Name: name, Log: f.file(name + ".log"), Command: []string{
-		*apiServer, "--etcd-servers=" + strings.Join(urls, ","), "--bind-address=127.0.0.1",
-		"--secure-port=" + port, "--advertise-address=127.0.0.1",
-		"--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.0.0.0/24",
-		"--tls-cert-file=" + own.Cert, "--tls-private-key-file=" + own.Key,
-		"--client-ca-file=" + ca.File, "--service-account-issuer=" + name,
-		"--service-account-key-file=" + own.Key, "--service-account-signing-key-file=" + own.Key,
-		"--watch-cache-sizes=configmaps#0",
-	}}
-	harness.Must(f.T, api.Start())
-	f.Release(api.Kill)
-	secure, _ := root{&harness.Cluster{T: f.T, CA: ca}}.certificate(name + "-admin")
-	transport := &http.Transport{TLSClientConfig: secure}
+func (f *fleet) addControlPlane(urls []string) {
+	api, err := kube.Start(f.Ctx, f.T, kube.Config{
+		Program: *apiServer, Dir: f.T.TempDir(), Port: harness.Port(f.T), Storage: urls,
+		Advertise: "127.0.0.1", Flags: []string{
+			"--bind-address=127.0.0.1", "--endpoint-reconciler-type=none",
+			"--watch-cache-sizes=configmaps#0",
+		},
+	})
+	harness.Must(f.T, err)
+	f.T.Cleanup(api.Close)
 	call := func(ctx context.Context, method, body string, result any) error {
-		url := "https://127.0.0.1:" + port + "/api/v1/namespaces/default/configmaps"
-		req, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
+		text, err := kube.ReadAll(api.Send(ctx, method, kube.DefaultNamespace+"configmaps", body))
 		if err != nil {
 			return err
 		}
-		resp, err := transport.RoundTrip(req)
-		if err != nil {
-			return err
-		}
-		defer resp.Body.Close()
-		if resp.StatusCode > http.StatusCreated {
-			return errors.New(resp.Status)
-		}
-		return json.NewDecoder(resp.Body).Decode(result)
+		return json.Unmarshal([]byte(text), result)
 	}
 	type object struct {
 		Metadata struct {
@@ -203,13 +186,6 @@ func (f *fleet) addControlPlane(name string, urls []string) {
 		err := call(ctx, http.MethodPost, body, &o)
 		return harness.Write{Key: o.Metadata.Name, Revision: o.Metadata.ResourceVersion}, err
 	}
-	f.Until(name+" accepts writes", func(ctx context.Context) error {
-		if !api.Running() {
-			f.T.Fatalf("%s has exited: %s", name, api.LogTail())
-		}
-		_, err := create(ctx, 1, 0)
-		return err
-	})
 	f.add(create, func(ctx context.Context) (names []string, err error) {
 		var list struct{ Items []object }
 		err = call(ctx, http.MethodGet, "", &list)
