@@ -156,7 +156,7 @@ func (b *testbed) measureAPIFailover(
 // killLeaderUnder returns the time until the API server can write again, and restarts the member.
 func (b *testbed) killLeaderUnder(ctx context.Context, a *apiServer) (time.Duration, error) {
 	wait.For(ctx, apiReconnect)
-	leader, err := findLeader(ctx, b.Endpoints(), b.dialOptions()...)
+	leader, err := b.findLeader(ctx)
 	if err != nil {
 		return 0, err
 	}

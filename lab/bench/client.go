@@ -50,33 +50,32 @@ func countKeys(ctx context.Context, addr string) (int64, error) {
 	return resp.Count, nil
 }
 
-// findLeader returns the leader's index in endpoints.
-func findLeader(ctx context.Context, endpoints []string, more ...grpc.DialOption) (int, error) {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
-	defer cancel()
-	for i, addr := range endpoints {
-		leads, err := isLeader(ctx, addr, more)
+// findLeader returns the leader's index in Members.
+func (b *testbed) findLeader(ctx context.Context) (int, error) {
+	for i, m := range b.Members {
+		status, err := statusOf(ctx, m.Client, b.dialOptions()...)
 		if err != nil {
-			return 0, fmt.Errorf("failed to find the leader: %w", err)
+			return 0, fmt.Errorf("failed to find the leader: status of %s: %w", m.Name, err)
 		}
-		if leads {
+		if status.Leader == status.Header.GetMemberId() {
 			return i, nil
 		}
 	}
 	return 0, errors.New("failed to find the leader: no member reports that it is the leader")
 }
 
-func isLeader(ctx context.Context, addr string, more []grpc.DialOption) (bool, error) {
+// statusOf returns a member's status.
+func statusOf(
+	ctx context.Context, addr string, more ...grpc.DialOption,
+) (*pb.StatusResponse, error) {
 	conn, err := dial(addr, more...)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	defer conn.Close()
-	resp, err := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
-	if err != nil {
-		return false, fmt.Errorf("status of %s: %w", addr, err)
-	}
-	return resp.Leader != 0 && resp.Leader == resp.Header.GetMemberId(), nil
+	ctx, cancel := context.WithTimeout(ctx, driverTimeout)
+	defer cancel()
+	return pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
 }
 
 // firstRead retries a linearizable read until it succeeds.

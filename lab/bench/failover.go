@@ -32,16 +32,11 @@ const (
 // a new write.
 func measureFailover(ctx context.Context, s *session) error {
 	kills := s.scaled(failoverKills)
-	median := line{
-		Condition: fmt.Sprintf("leader killed %d times", kills),
-		Metric:    "median time without a write, ms", Format: "%.0f", AtMost: 0.1,
-		Values: map[string][]float64{},
-	}
-	longest := line{
-		Condition: median.Condition, Metric: "longest time without a write, ms", Format: "%.0f",
-		Values: map[string][]float64{},
-	}
-	for _, sub := range s.subjects {
+	title := fmt.Sprintf("leader killed %d times", kills)
+	return s.compareRuns(ctx, s.subjects, 1, []line{
+		{Condition: title, Metric: "median time without a write, ms", Format: "%.0f", AtMost: 0.1},
+		{Condition: title, Metric: "longest time without a write, ms", Format: "%.0f"},
+	}, func(sub subject) ([]float64, error) {
 		s.progress.step("%s: killing the leader %d times", sub.name, kills)
 		pauses, errs := make([][]float64, failoverClusters), make([]error, failoverClusters)
 		var running sync.WaitGroup
@@ -52,12 +47,11 @@ func measureFailover(ctx context.Context, s *session) error {
 		}
 		running.Wait()
 		if err := errors.Join(errs...); err != nil {
-			return fmt.Errorf("%s: %w", sub.name, err)
+			return nil, err
 		}
-		median.Values[sub.name] = slices.Concat(pauses...)
-		longest.Values[sub.name] = []float64{slices.Max(median.Values[sub.name])}
-	}
-	return s.record(median, longest)
+		all := slices.Concat(pauses...)
+		return []float64{median(all), slices.Max(all)}, nil
+	})
 }
 
 // killLeaders starts a cluster and returns the duration of each failover in milliseconds.
@@ -84,7 +78,7 @@ func (b *testbed) killLeader(ctx context.Context) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
 	wait.For(ctx, settleTime)
-	leader, err := findLeader(ctx, b.Endpoints(), b.dialOptions()...)
+	leader, err := b.findLeader(ctx)
 	if err != nil {
 		return 0, err
 	}

@@ -31,13 +31,15 @@ const (
 	undoName        = "undo"
 )
 
-// The descriptions of the parts that productionCommand has too.
-const (
-	apiServerHelp   = "requests, failover and startup of a Kubernetes API server"
-	verbsHelp       = "each verb of the Kubernetes API"
-	controllersHelp = "a rollout and a namespace's deletion under the controller manager"
-	noFsyncHelp     = "puts with --unsafe-no-fsync, as in tests"
-)
+// sharedParts returns the first parts of both headlineCommand and productionCommand.
+func sharedParts() []part {
+	return []part{
+		{apiServerName, "requests, failover and startup of an API server", measureAPIServer, false},
+		{verbsName, "each verb of the Kubernetes API", measureAPIVerbs, false},
+		{controllersName, "a rollout and a namespace's deletion", measureControllers, false},
+		{noFsyncName, "puts with --unsafe-no-fsync, as in tests", measureNoFsync, false},
+	}
+}
 
 const (
 	uncachedTitle  = "one member, 20,000 keys, cold caches"
@@ -49,10 +51,7 @@ func headlineParts() (all []part) {
 	add := func(name, help string, measure func(context.Context, *session) error) {
 		all = append(all, part{name: name, help: help, measure: measure})
 	}
-	add(apiServerName, apiServerHelp, measureAPIServer)
-	add(verbsName, verbsHelp, measureAPIVerbs)
-	add(controllersName, controllersHelp, measureControllers)
-	add(noFsyncName, noFsyncHelp, measureNoFsync)
+	all = sharedParts()
 	add(toolPutName, "etcd's benchmark tool with 1000 clients", measureToolPut)
 	add(latencyName, "puts with a round trip of 30 ms", measureLatency)
 	add(compactionsName, "the Kubernetes mix across three compactions", compactions(3))
@@ -84,14 +83,7 @@ func parseHeadline(args []string, stderr io.Writer) (o productionOptions, err er
 	}
 	flags := flag.NewFlagSet(headlineCommand, flag.ContinueOnError)
 	flags.SetOutput(stderr)
-	flags.Usage = func() {
-		fmt.Fprint(stderr, headlineUsage)
-		for _, p := range headlineParts() {
-			fmt.Fprintf(stderr, "  %-17s%s\n", p.name, p.help)
-		}
-		fmt.Fprintln(stderr, "\nFlags:")
-		flags.PrintDefaults()
-	}
+	flags.Usage = func() { printUsage(flags, headlineUsage, headlineParts()) }
 	listFlag(flags, &o.parts, "only", "", "comma-separated `parts` to run", partOf(headlineParts()))
 	flags.BoolVar(&o.quick, "quick", false, "check the parts with small sizes, and write nothing")
 	flags.BoolVar(&o.checkClaims, "check", false,

@@ -34,10 +34,7 @@ func parts() (all []part) {
 	add := func(name, help string, measure func(context.Context, *session) error) {
 		all = append(all, part{name, help, measure, isOptional})
 	}
-	add(apiServerName, apiServerHelp, measureAPIServer)
-	add(verbsName, verbsHelp, measureAPIVerbs)
-	add(controllersName, controllersHelp, measureControllers)
-	add(noFsyncName, noFsyncHelp, measureNoFsync)
+	all = sharedParts()
 	add(latencyName, "the latency matrix", measureLatency)
 	add("objects", "memory: "+objectsFootprint.title, objectsFootprint.measure)
 	add(lightName, "memory: "+lightFootprint.title, lightFootprint.measure)
@@ -209,20 +206,22 @@ const (
 	dirHelp = "directory for the servers' data (default: the system's temporary directory)"
 )
 
+func printUsage(flags *flag.FlagSet, usage string, parts []part) {
+	fmt.Fprint(flags.Output(), usage)
+	for _, p := range parts {
+		if p.isOptional {
+			p.help += " (only with --only)"
+		}
+		fmt.Fprintf(flags.Output(), "  %-17s%s\n", p.name, p.help)
+	}
+	fmt.Fprintln(flags.Output(), "\nFlags:")
+	flags.PrintDefaults()
+}
+
 func productionFlags(o *productionOptions, stderr io.Writer) *flag.FlagSet {
 	flags := flag.NewFlagSet(productionCommand, flag.ContinueOnError)
 	flags.SetOutput(stderr)
-	flags.Usage = func() {
-		fmt.Fprint(stderr, productionUsage)
-		for _, p := range parts() {
-			if p.isOptional {
-				p.help += " (only with --only)"
-			}
-			fmt.Fprintf(stderr, "  %-17s%s\n", p.name, p.help)
-		}
-		fmt.Fprintln(stderr, "\nFlags:")
-		flags.PrintDefaults()
-	}
+	flags.Usage = func() { printUsage(flags, productionUsage, parts()) }
 	m := &o.matrix
 	listFlag(flags, &o.parts, "only", "", "comma-separated `parts` to run", partOf(parts()))
 	listFlag(flags, &o.systems, "systems", "kvorum,etcd", "`systems` to measure, except in search",

@@ -14,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // Parameters of the benchmark of a large database.
@@ -245,7 +246,7 @@ func (r *recovery) saveSnapshot(ctx context.Context) error {
 
 // placeLeader reorders the members and their clients, so that the leader has the given index.
 func (r *recovery) placeLeader(ctx context.Context, at int) error {
-	leader, err := findLeader(ctx, r.Endpoints())
+	leader, err := r.findLeader(ctx)
 	if err != nil {
 		return err
 	}
@@ -298,11 +299,8 @@ func (r *recovery) swapLast(ctx context.Context) error {
 }
 
 func reconfigure(ctx context.Context, change func() error) error {
-	for began := time.Now(); ; wait.For(ctx, time.Second) {
-		if err := change(); err == nil || ctx.Err() != nil || time.Since(began) > reconfigureMax {
-			return err
-		}
-	}
+	poll := harness.Poll{Timeout: reconfigureMax, Interval: time.Second}
+	return poll.Until(ctx, "a membership change", func(context.Context) error { return change() })
 }
 
 // startLast starts the last member, and waits until it serves a linearizable read.

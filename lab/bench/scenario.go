@@ -65,7 +65,7 @@ type scenarioRun struct {
 
 // run runs the scenario. It returns an error only if the measurement itself has failed.
 func (s scenario) run(ctx context.Context, b *testbed, number int) (scenarioResult, error) {
-	leader, err := findLeader(ctx, b.Endpoints())
+	leader, err := b.findLeader(ctx)
 	if err != nil {
 		return scenarioResult{}, err
 	}

@@ -7,8 +7,6 @@ import (
 	"sync"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
@@ -62,25 +60,13 @@ func (s *session) floodNeighbor(ctx context.Context, sub subject) ([]float64, er
 		return nil, err
 	}
 	quiet, err1 := victimTail(ctx, victim, s.steady)
-	before, err2 := termOf(ctx, t.endpoints[0][1])
+	before, err2 := statusOf(ctx, t.endpoints[0][1])
 	flooded, rate, err3 := victimTailInFlood(ctx, victim, flooder, s.steady)
-	after, err4 := termOf(ctx, t.endpoints[0][1])
+	after, err4 := statusOf(ctx, t.endpoints[0][1])
 	return []float64{
-		millis(quiet), millis(flooded), float64(flooded) / float64(quiet), float64(after - before),
-		rate,
+		millis(quiet), millis(flooded), float64(flooded) / float64(quiet),
+		float64(after.GetRaftTerm() - before.GetRaftTerm()), rate,
 	}, errors.Join(err1, err2, err3, err4)
-}
-
-func termOf(ctx context.Context, endpoint string) (uint64, error) {
-	conn, err := dial(endpoint)
-	if err != nil {
-		return 0, err
-	}
-	defer conn.Close()
-	ctx, cancel := context.WithTimeout(ctx, runTimeout)
-	defer cancel()
-	resp, err := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
-	return resp.GetRaftTerm(), err
 }
 
 // killMachine kills the first machine, and returns when the last cluster accepted a write.

@@ -195,7 +195,7 @@ func (b *testbed) dialOptions() []grpc.DialOption {
 
 // leaderFirst returns the client addresses, starting with the leader's.
 func (b *testbed) leaderFirst(ctx context.Context) ([]string, error) {
-	leader, err := findLeader(ctx, b.Endpoints(), b.dialOptions()...)
+	leader, err := b.findLeader(ctx)
 	return slices.Concat(b.Endpoints()[leader:], b.Endpoints()[:leader]), err
 }
 

@@ -184,12 +184,13 @@ func (l *Lab) Endpoints() []string {
 	return all
 }
 
-// Members returns the member names.
-func (l *Lab) Members() (names []string, err error) {
-	for _, m := range l.cluster.Members {
-		names = append(names, m.Name)
+// Members returns the members' names and client URLs. The URLs say http://, because any
+// certificates in the environment are meant for another cluster.
+func (l *Lab) Members() (names, urls []string, err error) {
+	for i, address := range l.Endpoints() {
+		names, urls = append(names, l.cluster.Members[i].Name), append(urls, "http://"+address)
 	}
-	return names, nil
+	return names, urls, nil
 }
 
 // Dir returns the directory that contains the members' logs and, after Keep, their data.

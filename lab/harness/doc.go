@@ -1,5 +1,5 @@
 // Package harness holds what the suites of this module share: the programs and releases, one
-// [Cluster] with its clients and commands, one [Load], and waiting for conditions. Processes are
+// [Cluster] with its clients and commands, and waiting for conditions. Processes are
 // managed by package procs. The benchmarks use only the parts that need no test.
 //
 // Everything that a function starts for a test is stopped in that test's cleanup, before a

@@ -1,4 +1,4 @@
-package harness
+package load
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // Write is an acknowledged write.
@@ -22,7 +23,7 @@ type Write struct {
 	Revision   int64
 	// Retried is set if an earlier attempt failed, which may still be applied after this one.
 	Retried bool
-	// Time is the time of the acknowledgment. The Load sets it.
+	// Time is the time of the acknowledgment. The load sets it.
 	Time time.Time
 }
 
@@ -41,11 +42,11 @@ func Puts(prefix string, clients ...*clientv3.Client) WriteFunc {
 	}
 }
 
-// maxErrors is the number of failed requests that Load.Err describes.
+// maxErrors is the number of failed requests that Writes.Err describes.
 const maxErrors = 20
 
-// LoadConfig describes a Load.
-type LoadConfig struct {
+// Config describes a load.
+type Config struct {
 	Writers int
 	// Interval is each writer's pause before a write, and Timeout limits a write. Both may be 0.
 	Interval, Timeout time.Duration
@@ -62,9 +63,9 @@ type LoadConfig struct {
 	Write WriteFunc
 }
 
-// Load writes until it is stopped, and records the acknowledged writes and the failed requests. It
-// is safe for concurrent use.
-type Load struct {
+// Writes is a load that writes until it is stopped, and records the acknowledged writes and the
+// failed requests. It is safe for concurrent use.
+type Writes struct {
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 
@@ -76,9 +77,9 @@ type Load struct {
 	errors    []error // the first maxErrors failures
 }
 
-// StartLoad starts the writers. They stop when ctx is done.
-func StartLoad(ctx context.Context, t testing.TB, cfg LoadConfig) *Load {
-	l := &Load{succeeded: make([]int, cfg.Writers)}
+// Start starts the writers. They stop when ctx is done.
+func Start(ctx context.Context, t testing.TB, cfg Config) *Writes {
+	l := &Writes{succeeded: make([]int, cfg.Writers)}
 	ctx, l.cancel = context.WithCancel(ctx)
 	t.Cleanup(l.Stop)
 	began := time.Now()
@@ -103,13 +104,17 @@ func StartLoad(ctx context.Context, t testing.TB, cfg LoadConfig) *Load {
 	return l
 }
 
-func (l *Load) write(running context.Context, cfg LoadConfig, writer, n int) {
+func (l *Writes) write(running context.Context, cfg Config, writer, n int) {
 	parent := running
 	if cfg.Drain {
 		parent = context.WithoutCancel(running)
 	}
-	ctx, cancel := within(parent, cfg.Timeout)
+	ctx, cancel := context.WithCancel(parent)
 	defer cancel()
+	if cfg.Timeout > 0 {
+		ctx, cancel = context.WithTimeout(ctx, cfg.Timeout)
+		defer cancel()
+	}
 	w, err := cfg.Write(ctx, writer, n)
 	if err == nil {
 		l.recordSuccess(writer, w)
@@ -120,7 +125,7 @@ func (l *Load) write(running context.Context, cfg LoadConfig, writer, n int) {
 	}
 }
 
-func (l *Load) recordSuccess(writer int, w Write) {
+func (l *Writes) recordSuccess(writer int, w Write) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.succeeded[writer]++; w.Revision != 0 {
@@ -129,7 +134,7 @@ func (l *Load) recordSuccess(writer int, w Write) {
 	}
 }
 
-func (l *Load) recordFailure(err error) {
+func (l *Writes) recordFailure(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.failed++; l.failed <= maxErrors {
@@ -138,28 +143,28 @@ func (l *Load) recordFailure(err error) {
 }
 
 // Stop ends the load and waits for the writers.
-func (l *Load) Stop() {
+func (l *Writes) Stop() {
 	l.cancel()
 	l.running.Wait()
 }
 
 // Acked returns the writes so far, in the order of their acknowledgment. The caller must not modify
 // them.
-func (l *Load) Acked() []Write {
+func (l *Writes) Acked() []Write {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clip(l.acked)
 }
 
 // Failed returns the number of failed requests so far.
-func (l *Load) Failed() int {
+func (l *Writes) Failed() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.failed
 }
 
 // Err describes the failed requests so far. It returns nil if there are none.
-func (l *Load) Err() error {
+func (l *Writes) Err() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.failed == 0 {
@@ -169,22 +174,22 @@ func (l *Load) Err() error {
 }
 
 // Succeeded returns the number of successful requests of each writer.
-func (l *Load) Succeeded() []int {
+func (l *Writes) Succeeded() []int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.succeeded)
 }
 
 // Newest returns the highest acknowledged revision.
-func (l *Load) Newest() int64 {
+func (l *Writes) Newest() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.newest
 }
 
 // Reach waits until a total of count writes have been acknowledged.
-func (l *Load) Reach(ctx context.Context, timeout time.Duration, count int) error {
-	poll := Poll{Timeout: timeout, Interval: 5 * time.Millisecond}
+func (l *Writes) Reach(ctx context.Context, timeout time.Duration, count int) error {
+	poll := harness.Poll{Timeout: timeout, Interval: 5 * time.Millisecond}
 	return poll.Until(ctx, "acknowledged writes", func(context.Context) error {
 		if n := len(l.Acked()); n < count {
 			return fmt.Errorf("got %d of %d", n, count)
@@ -194,13 +199,13 @@ func (l *Load) Reach(ctx context.Context, timeout time.Duration, count int) erro
 }
 
 // Await waits until n more writes have been acknowledged.
-func (l *Load) Await(ctx context.Context, timeout time.Duration, n int) error {
+func (l *Writes) Await(ctx context.Context, timeout time.Duration, n int) error {
 	return l.Reach(ctx, timeout, len(l.Acked())+n)
 }
 
 // AwaitEach waits until n more requests of every writer have succeeded.
-func (l *Load) AwaitEach(ctx context.Context, timeout time.Duration, n int) error {
-	before, poll := l.Succeeded(), Poll{Timeout: timeout, Interval: 5 * time.Millisecond}
+func (l *Writes) AwaitEach(ctx context.Context, timeout time.Duration, n int) error {
+	before, poll := l.Succeeded(), harness.Poll{Timeout: timeout, Interval: 5 * time.Millisecond}
 	return poll.Until(ctx, "successful requests", func(context.Context) error {
 		for writer, now := range l.Succeeded() {
 			if got := now - before[writer]; got < n {
@@ -212,7 +217,7 @@ func (l *Load) AwaitEach(ctx context.Context, timeout time.Duration, n int) erro
 }
 
 // Verify stops the load, and runs CheckPuts on each member's keys with the prefix.
-func (l *Load) Verify(prefix string, members ...*Member) error {
+func (l *Writes) Verify(prefix string, members ...*harness.Member) error {
 	l.Stop()
 	for _, m := range members {
 		var resp *clientv3.GetResponse
@@ -234,7 +239,7 @@ func (l *Load) Verify(prefix string, members ...*Member) error {
 
 // CheckPuts returns an error unless a member's pairs include every acknowledged write, with its
 // value and revision. It is for a stopped load that puts each key once.
-func (l *Load) CheckPuts(member string, pairs []*mvccpb.KeyValue) error {
+func (l *Writes) CheckPuts(member string, pairs []*mvccpb.KeyValue) error {
 	found := make(map[string]*mvccpb.KeyValue)
 	for _, kv := range pairs {
 		found[string(kv.Key)] = kv

@@ -1,4 +1,4 @@
-package harness
+package load
 
 import (
 	"context"
@@ -9,12 +9,14 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // TestLoadFindsLostWrites checks the oracle on which the suites rely.
 func TestLoadFindsLostWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := StartLoad(t.Context(), t, LoadConfig{
+		l := Start(t.Context(), t, Config{
 			Writers: 1, Interval: time.Second,
 			Write: func(_ context.Context, _, n int) (Write, error) {
 				if n > 2 {
@@ -23,7 +25,7 @@ func TestLoadFindsLostWrites(t *testing.T) {
 				return Write{Key: fmt.Sprint(n), Value: "v", Revision: int64(n)}, nil // 0 is a read
 			},
 		})
-		Must(t, l.Await(t.Context(), time.Minute, 2))
+		harness.Must(t, l.Await(t.Context(), time.Minute, 2))
 		if l.Await(t.Context(), time.Minute, 1) == nil {
 			t.Error("Await succeeded without an acknowledged write")
 		}
@@ -48,7 +50,7 @@ func TestLoadCountsFailures(t *testing.T) {
 	for drain, want := range map[bool]int{false: 1, true: 2} {
 		synctest.Test(t, func(t *testing.T) {
 			second := make(chan struct{})
-			l := StartLoad(t.Context(), t, LoadConfig{
+			l := Start(t.Context(), t, Config{
 				Writers: 1, Timeout: time.Second, Drain: drain,
 				Write: func(ctx context.Context, _, n int) (Write, error) {
 					if n == 1 {

@@ -161,12 +161,8 @@ func (f Fault) String() string {
 
 // FaultTarget is a target for fault injection.
 type FaultTarget interface {
-	// Members returns the member names in a stable order.
-	Members() ([]string, error)
-	// Names maps the given endpoints to member names.
-	Names(endpoints []string) map[string]string
-	// Leader returns the leader's name, or "" if it is unknown.
-	Leader(ctx context.Context) string
+	// Members returns the members' names in a stable order, and their client URLs.
+	Members() (names, endpoints []string, err error)
 	// Can returns nil if the cluster supports an action, and the reason otherwise.
 	Can(action string) error
 	// Act applies an action to members and waits for it to complete. seen describes what the
@@ -174,9 +170,12 @@ type FaultTarget interface {
 	Act(action string, members []string) (seen string, err error)
 }
 
-// Run injects faults until ctx is canceled, and returns them.
-func (p Plan) Run(ctx context.Context, c FaultTarget) (injected []Fault, err error) {
-	members, err := c.Members()
+// Run injects faults until ctx is canceled, and returns them. leads reports whether the member at
+// an endpoint is the leader.
+func (p Plan) Run(
+	ctx context.Context, c FaultTarget, leads func(endpoint string) bool,
+) (injected []Fault, err error) {
+	members, endpoints, err := c.Members()
 	if err != nil || p.None() {
 		return nil, err
 	}
@@ -195,8 +194,8 @@ func (p Plan) Run(ctx context.Context, c FaultTarget) (injected []Fault, err err
 		}
 		// Often target the leader, because its faults affect clients most.
 		if k.Leader || k.Group != ProcessGroup && !k.All && atLeader {
-			if leader := c.Leader(ctx); slices.Contains(members, leader) {
-				f.Members = []string{leader}
+			if leader := slices.IndexFunc(endpoints, leads); leader >= 0 {
+				f.Members = members[leader : leader+1]
 			}
 		}
 		_, injectErr := c.Act(k.action(), f.Members)

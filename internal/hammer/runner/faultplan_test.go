@@ -25,9 +25,12 @@ type fakeCluster struct {
 	fails     error // returned when a fault is injected
 }
 
-func (p *fakeCluster) Members() ([]string, error)       { return []string{"a", "b", "c"}, nil }
-func (p *fakeCluster) Names([]string) map[string]string { return nil }
-func (p *fakeCluster) Leader(context.Context) string    { return "b" }
+func (p *fakeCluster) Members() (names, endpoints []string, err error) {
+	return []string{"a", "b", "c"}, []string{"a:1", "b:1", "c:1"}, nil
+}
+
+func leads(endpoint string) bool { return endpoint == "b:1" }
+
 func (p *fakeCluster) Can(action string) error {
 	if p.supported != nil && !slices.Contains(p.supported, action) {
 		return errors.New("no root")
@@ -59,7 +62,7 @@ func run(t *testing.T, list string, seed uint64, c *fakeCluster) (injected []Fau
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		if injected, err = plan.Run(ctx, c); err != nil {
+		if injected, err = plan.Run(ctx, c, leads); err != nil {
 			t.Error(err)
 		}
 	})
@@ -104,7 +107,7 @@ func TestFailedFaultsAreReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		injected, err := plan.Run(ctx, c)
+		injected, err := plan.Run(ctx, c, leads)
 		if len(injected) == 0 || injected[0].Error != "no" ||
 			!strings.Contains(injected[0].String(), "no") {
 			t.Errorf("%+v, %v", injected, err)
@@ -149,7 +152,7 @@ func TestInjectionErrorTakesPrecedence(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		tool, away := errors.New("the disk is not back"), errors.New("away")
-		injected, err := plan.Run(t.Context(), stuck{&fakeCluster{}, tool, away})
+		injected, err := plan.Run(t.Context(), stuck{&fakeCluster{}, tool, away}, leads)
 		if !errors.Is(err, tool) || errors.Is(err, away) || len(injected) != 1 ||
 			!strings.Contains(injected[0].Error, "away") {
 			t.Errorf("%+v, %v", injected, err)

@@ -93,14 +93,24 @@ func (f *Flags) isUnnamed() bool {
 
 // faultTarget returns the cluster that receives the faults.
 func (s target) faultTarget() FaultTarget {
-	leads := func(ctx context.Context, at string) bool {
-		m, err := s.member(ctx, at)
-		return err == nil && m.Leader
-	}
 	if s.lab != nil {
-		return labTarget{s.lab, leads}
+		return s.lab
 	}
-	return UpCluster{Dir: s.flags.faults.dir, Leads: leads}
+	return UpCluster{Dir: s.flags.faults.dir}
+}
+
+// faultNames maps the endpoints to the names under which faults list their members.
+func (s target) faultNames() (map[string]string, error) {
+	members, endpoints, err := s.faultTarget().Members()
+	names := map[string]string{}
+	for _, e := range s.endpoints {
+		for i := range members {
+			if bare(endpoints[i]) == bare(e) {
+				names[e] = members[i]
+			}
+		}
+	}
+	return names, err
 }
 
 // injectFaults starts injecting faults when the warm-up ends, and stops the load if members fail to
@@ -113,6 +123,10 @@ func (s target) injectFaults(
 		return func() ([]Fault, error) { return nil, nil }
 	}
 	ctx, cancel := context.WithCancel(ctx)
+	leads := func(endpoint string) bool {
+		m, err := s.member(ctx, endpoint)
+		return err == nil && m.Leader
+	}
 	var begin sync.Once
 	var running sync.WaitGroup
 	var made []Fault
@@ -122,7 +136,7 @@ func (s target) injectFaults(
 		if !i.WarmUp {
 			begin.Do(func() {
 				running.Go(func() {
-					if made, err = plan.Run(ctx, s.faultTarget()); err != nil {
+					if made, err = plan.Run(ctx, s.faultTarget(), leads); err != nil {
 						end()
 					}
 				})

@@ -16,14 +16,10 @@ type Lab interface {
 	Start(ctx context.Context, seed uint64, plan Plan, errOut io.Writer) (LabCluster, error)
 }
 
-// LabCluster is a running temporary cluster. Its methods are not called concurrently.
+// LabCluster is a running temporary cluster. Its methods are not called concurrently, and
+// Members never fails.
 type LabCluster interface {
-	// Members, Can and Act are those of a FaultTarget.
-	Members() ([]string, error)
-	Can(action string) error
-	Act(action string, members []string) (seen string, err error)
-	// Endpoints returns the client URLs, in the order of Members.
-	Endpoints() []string
+	FaultTarget
 	// String returns the members' executable and flags.
 	String() string
 	// Ended describes the members that have exited unexpectedly, or returns nil.
@@ -40,30 +36,3 @@ var (
 	// ErrLabFull means that the lab ran out of disk space, which is not the members' fault.
 	ErrLabFull = errors.New("a lab disk is full")
 )
-
-// labTarget adapts a LabCluster to FaultTarget.
-type labTarget struct {
-	LabCluster
-	leads func(ctx context.Context, endpoint string) bool
-}
-
-// Leader implements FaultTarget.
-func (c labTarget) Leader(ctx context.Context) string {
-	names, _ := c.Members() // never fails
-	for i, e := range c.Endpoints() {
-		if c.leads(ctx, e) {
-			return names[i]
-		}
-	}
-	return ""
-}
-
-// Names implements FaultTarget.
-func (c labTarget) Names([]string) map[string]string {
-	names, _ := c.Members() // never fails
-	at := map[string]string{}
-	for i, e := range c.Endpoints() {
-		at[e] = names[i]
-	}
-	return at
-}

@@ -251,7 +251,7 @@ func (f *Flags) Run(ctx context.Context, version string, out, errOut io.Writer) 
 		if s.lab, err = f.lab.Start(ctx, steps[0].work.Seed, steps[0].faults, errOut); err != nil {
 			return err
 		}
-		s.endpoints = s.lab.Endpoints()
+		_, s.endpoints, _ = s.lab.Members() // never fails
 	}
 	res, err := s.runAll(ctx, steps, version, errOut)
 	progress.End()
@@ -282,7 +282,9 @@ func (s target) runAll(
 		if err != nil {
 			return nil, err
 		}
-		s.names = s.faultTarget().Names(s.endpoints)
+		if s.names, err = s.faultNames(); err != nil {
+			return nil, err
+		}
 		for i := range steps {
 			steps[i].faults, steps[i].noFaults = plan, notes
 		}

@@ -1,7 +1,6 @@
 package runner
 
 import (
-	"context"
 	"slices"
 	"strings"
 
@@ -10,11 +9,7 @@ import (
 )
 
 // UpCluster is the FaultTarget that "kvorum up" runs in Dir.
-type UpCluster struct {
-	Dir string
-	// Leads reports whether the member at endpoint is the leader.
-	Leads func(ctx context.Context, endpoint string) bool
-}
+type UpCluster struct{ Dir string }
 
 // Check verifies that all members are running and that the endpoints belong to the cluster.
 func (u UpCluster) Check(endpoints []string) error {
@@ -51,39 +46,12 @@ func bare(endpoint string) string {
 }
 
 // Members implements FaultTarget.
-func (u UpCluster) Members() (names []string, err error) {
+func (u UpCluster) Members() (names, endpoints []string, err error) {
 	resp, err := devcluster.Send(u.Dir, devcluster.Request{Action: "status"})
 	for _, n := range resp.Nodes {
-		names = append(names, n.Name)
+		names, endpoints = append(names, n.Name), append(endpoints, n.Client)
 	}
-	return names, err
-}
-
-// Names implements FaultTarget.
-func (u UpCluster) Names(endpoints []string) map[string]string {
-	// on an error, no names are known
-	resp, _ := devcluster.Send(u.Dir, devcluster.Request{Action: "status"})
-	names := map[string]string{}
-	for _, e := range endpoints {
-		for _, n := range resp.Nodes {
-			if bare(n.Client) == bare(e) {
-				names[e] = n.Name
-			}
-		}
-	}
-	return names
-}
-
-// Leader implements FaultTarget.
-func (u UpCluster) Leader(ctx context.Context) string {
-	// on an error, the leader is unknown
-	resp, _ := devcluster.Send(u.Dir, devcluster.Request{Action: "status"})
-	for _, n := range resp.Nodes {
-		if u.Leads(ctx, n.Client) {
-			return n.Name
-		}
-	}
-	return ""
+	return names, endpoints, err
 }
 
 // Can implements FaultTarget. The flags select only ProcessFaults for this target.

@@ -104,16 +104,6 @@ type hammerCluster struct {
 // String implements runner.LabCluster.
 func (c hammerCluster) String() string { return c.command }
 
-// Endpoints returns http:// URLs, because the members do not use TLS and any certificates in the
-// environment are meant for another cluster.
-func (c hammerCluster) Endpoints() []string {
-	all := c.Lab.Endpoints()
-	for i := range all {
-		all[i] = "http://" + all[i]
-	}
-	return all
-}
-
 // Stop implements runner.LabCluster.
 func (c hammerCluster) Stop(keep bool, errOut io.Writer) error {
 	if !keep {

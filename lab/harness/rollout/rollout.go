@@ -6,9 +6,13 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/load"
 )
 
 const (
@@ -16,6 +20,8 @@ const (
 	// retryTimeout bounds the retries of each later write.
 	firstWriteTimeout = time.Minute
 	retryTimeout      = 10 * time.Second
+	// retryDelay is the pause after a failed write, and writeDelay that after a successful one.
+	retryDelay, writeDelay = 50 * time.Millisecond, 10 * time.Millisecond
 	// pollInterval is the interval between membership checks.
 	pollInterval = 200 * time.Millisecond
 )
@@ -40,19 +46,23 @@ func Run(t *testing.T, set Set, name string, began time.Time, cfg client.Config)
 		cfg.Endpoints = []string{"http://" + name + ":2379"}
 	}
 	c, err := client.Open(cfg)
-	must(t, err)
+	harness.Must(t, err)
 	defer c.Close()
-	w := &writer{t: t, client: c, timeout: firstWriteTimeout - time.Since(began)}
-	w.write()
+	harness.Must(t, put(t.Context(), c, "first", firstWriteTimeout-time.Since(began)))
 	t.Logf("the first write was acknowledged after %v", since(began))
-	w.timeout = retryTimeout
-	w.start()
+	writes := load.Start(t.Context(), t, load.Config{
+		Writers: 1, Interval: writeDelay, Timeout: retryTimeout, Drain: true,
+		Write: func(ctx context.Context, _, n int) (load.Write, error) {
+			return load.Write{}, put(ctx, c, fmt.Sprintf("k%08d", n), 0)
+		},
+	})
 	var before map[string]uint64
 	for _, replicas := range []int{5, 3, 5} {
-		must(t, set.Scale(replicas))
+		harness.Must(t, set.Scale(replicas))
 		members := awaitVoters(t, c, replicas)
-		must(t, set.AwaitReady())
-		t.Logf("%d members after %v, %d writes", replicas, since(began), w.count())
+		harness.Must(t, set.AwaitReady())
+		t.Logf("%d members after %v, %d writes", replicas, since(began),
+			writes.Succeeded()[0])
 		for i := range replicas {
 			// A removed member must rejoin with a new ID.
 			pod, stayed := fmt.Sprintf("%s-%d", name, i), i < 3
@@ -65,16 +75,27 @@ func Run(t *testing.T, set Set, name string, began time.Time, cfg client.Config)
 			before = members
 		}
 	}
-	must(t, set.Upgrade())
+	harness.Must(t, set.Upgrade())
 	t.Logf("upgraded after %v", since(began))
-	w.finish()
+	writes.Stop()
+	harness.Must(t, writes.Err())
+	ctx, cancel := context.WithTimeout(t.Context(), retryTimeout)
+	defer cancel()
+	resp, err := c.Range(ctx, &pb.RangeRequest{
+		Key: []byte("k"), RangeEnd: []byte("l"), CountOnly: true,
+	})
+	if written := writes.Succeeded()[0]; err != nil || resp.Count != int64(written) {
+		t.Errorf("%d keys were written, the cluster has %d: %v", written, resp.GetCount(), err)
+	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
+// put retries a write until it is acknowledged. A timeout of 0 leaves the limit to ctx.
+func put(ctx context.Context, c *client.Client, key string, timeout time.Duration) error {
+	poll := harness.Poll{Timeout: timeout, Interval: retryDelay}
+	return poll.Until(ctx, "a write of "+key, func(ctx context.Context) error {
+		_, err := c.Put(ctx, &pb.PutRequest{Key: []byte(key), Value: []byte("v")})
+		return err
+	})
 }
 
 func since(began time.Time) time.Duration { return time.Since(began).Round(time.Millisecond) }

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"time"
 )
 
@@ -92,7 +91,6 @@ func (c *Cluster) newMember(addresses []string) *Member {
 		Peer:   addresses[1],
 		Dir:    filepath.Join(c.dir, name+".data"),
 		Log:    filepath.Join(c.dir, name+".log"),
-		marker: c.System.Ready,
 	}
 	c.Members = append(c.Members, m)
 	return m
@@ -155,18 +153,6 @@ func (c *Cluster) Endpoints() []string {
 		out = append(out, m.Client)
 	}
 	return out
-}
-
-// Stop sends SIGTERM to all members concurrently, and kills those that do not exit within
-// DefaultStopGrace.
-func (c *Cluster) Stop() error {
-	errs := make([]error, len(c.Members))
-	var wg sync.WaitGroup
-	for i, m := range c.Members {
-		wg.Go(func() { errs[i] = m.Stop(DefaultStopGrace) })
-	}
-	wg.Wait()
-	return errors.Join(errs...)
 }
 
 // Kill sends SIGKILL to all members. It is safe to call at any time as the final cleanup.

@@ -78,31 +78,16 @@ func TestStartAndStop(t *testing.T) {
 	if u, err := c.Usage(); err != nil || u.ResidentBytes == 0 || u.PeakBytes < u.ResidentBytes {
 		t.Errorf("usage %+v, %v", u, err)
 	}
-	if err := c.Stop(); err != nil {
-		t.Error(err)
+	for _, m := range c.Members {
+		if err := m.Stop(DefaultStopGrace); err != nil {
+			t.Fatal(err)
+		}
 	}
 	if m.Running() || m.PID() != 0 {
 		t.Error("a stopped member is running")
 	}
 	if err := m.Signal(os.Interrupt); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("signal after the stop: %v", err)
-	}
-}
-
-// TestOtherFlags starts a server with custom flags and a custom readiness line.
-func TestOtherFlags(t *testing.T) {
-	t.Setenv(helperVariable, "good")
-	system := System{Name: "helper", Command: []string{os.Args[0], "run"}, Ready: "starting with",
-		Flags: func(m *Member) []string { return []string{"--at=" + m.Client} }}
-	c, err := Start(t.Context(), Config{System: system, Size: 1, Dir: t.TempDir()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.Kill)
-	m := c.Members[0]
-	if log, err := os.ReadFile(m.Log); err != nil ||
-		!strings.HasPrefix(string(log), "starting with run --at="+m.Client+"\n") {
-		t.Errorf("log %q, %v", log, err)
 	}
 }
 

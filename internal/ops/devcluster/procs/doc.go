@@ -1,5 +1,5 @@
 // Package procs runs clusters of server processes on the local machine: Kvorum, etcd, or any
-// program that logs when it is ready. It starts, stops, kills, pauses and restarts members,
+// other program. It starts, stops, kills, pauses and restarts members,
 // optionally with different flags. Each member uses loopback addresses and its own data directory.
 //
 // The package is used by "kvorum up", by the system tests and benchmarks, and for fault injection.

@@ -1,7 +1,6 @@
 package procs
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,8 +65,6 @@ type Member struct {
 	// nil for exit status 0. The member's state becomes Stopped after Died returns.
 	Died func(err error)
 
-	marker string // substring of the readiness log line; empty means readyMarker
-
 	mu  sync.Mutex
 	run *run // the latest run, or nil before the first Start; guarded by mu
 }
@@ -103,7 +100,7 @@ func (m *Member) Start(more ...string) error {
 	}
 	r := &run{
 		cmd:  exec.Command(m.Command[0], slices.Concat(m.Command[1:], more)...),
-		out:  newOutput(file, cmp.Or(m.marker, readyMarker)),
+		out:  newOutput(file, readyMarker),
 		done: make(chan struct{}),
 	}
 	r.cmd.Stdout, r.cmd.Stderr = r.out, r.out

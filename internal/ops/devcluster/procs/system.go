@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// readyMarker is the default substring of the line that a member logs when it is ready. Operators'
+// readyMarker is a substring of the line that a member logs when it is ready. Operators'
 // scripts wait for the same text.
 const readyMarker = "ready to serve client requests"
 
@@ -17,11 +17,6 @@ type System struct {
 	Command []string
 	// Extra are additional flags for this system only.
 	Extra []string
-	// Flags, if set, returns all flags of a member. It is for servers that do not accept etcd's
-	// flags.
-	Flags func(m *Member) []string
-	// Ready, if set, replaces the default substring of the readiness log line.
-	Ready string
 }
 
 // Etcd returns the system whose executable is an etcd server.
@@ -44,9 +39,6 @@ func peersFlag(members []*Member) string {
 // flags renders the command line of one member, without the executable.
 func (s System) flags(m *Member, initialCluster, token, state string) []string {
 	args := append([]string{}, s.Command[1:]...)
-	if s.Flags != nil {
-		return append(append(args, s.Flags(m)...), s.Extra...)
-	}
 	args = append(args,
 		"--name="+m.Name,
 		"--data-dir="+m.Dir,

@@ -13,7 +13,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/load"
 )
 
 // TestBitnamiChart12 has the settings of APISIX's chart 2.14.0.
@@ -157,12 +157,12 @@ func (s *bitnamiSet) fill() {
 const loadPrefix = "/load/"
 
 // startWriter writes through each of the first three pods, whether it is up or not.
-func (s *bitnamiSet) startWriter() *harness.Load {
-	return harness.StartLoad(s.Ctx, s.T, harness.LoadConfig{
+func (s *bitnamiSet) startWriter() *load.Writes {
+	return load.Start(s.Ctx, s.T, load.Config{
 		Writers: 3, Interval: 300 * time.Millisecond, Timeout: 2 * time.Second,
-		Write: func(ctx context.Context, pod, n int) (w harness.Write, err error) {
+		Write: func(ctx context.Context, pod, n int) (w load.Write, err error) {
 			err = s.machines[pod].tryCall(ctx, func(ctx context.Context, cl *client) error {
-				w, err = harness.Puts(loadPrefix, cl)(ctx, pod, n)
+				w, err = load.Puts(loadPrefix, cl)(ctx, pod, n)
 				return err
 			})
 			return w, err
@@ -172,18 +172,18 @@ func (s *bitnamiSet) startWriter() *harness.Load {
 
 // startAnonymousWriter uses the JSON gateway, as APISIX does. It holds requests until the member
 // has joined, so some of them arrive at the earliest possible moment.
-func (s *bitnamiSet) startAnonymousWriter() *harness.Load {
-	return harness.StartLoad(s.Ctx, s.T, harness.LoadConfig{
+func (s *bitnamiSet) startAnonymousWriter() *load.Writes {
+	return load.Start(s.Ctx, s.T, load.Config{
 		Writers: 5, Interval: 200 * time.Millisecond, Timeout: 5 * time.Second,
-		Write: func(ctx context.Context, pod, _ int) (harness.Write, error) {
+		Write: func(ctx context.Context, pod, _ int) (load.Write, error) {
 			_, err := s.machines[pod].request(ctx, "http://127.0.0.1:2379/v3/kv/put",
 				`{"key":"YQ=="}`)
-			return harness.Write{}, err
+			return load.Write{}, err
 		},
 	})
 }
 
-func (s *bitnamiSet) verify(load *harness.Load) {
+func (s *bitnamiSet) verify(load *load.Writes) {
 	if load.Stop(); len(load.Acked()) == 0 {
 		s.T.Fatal(load.Err())
 	}

@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/load"
 )
 
 var arm64Flag = flag.String("arm64", "", "kvorum `executable` for arm64, to run under qemu-aarch64")
@@ -55,9 +56,9 @@ func migrateArchitectures(native, emulated []string) fault {
 func TestMixedArchitectures(t *testing.T) {
 	native, emulated := architectures(t)
 	r := emulatedThree.start(t, native[0])
-	load := harness.StartLoad(r.Ctx, t, harness.LoadConfig{
+	load := load.Start(r.Ctx, t, load.Config{
 		Writers: 1, Interval: 100 * time.Millisecond, Timeout: 10 * time.Second,
-		Write: harness.Puts("key", r.Connect(r.Endpoints()...)),
+		Write: load.Puts("key", r.Connect(r.Endpoints()...)),
 	})
 	r.awaitWrites(r.Members[0], phaseWrites)
 	migrateArchitectures(native, emulated)(r)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/load"
 )
 
 const (
@@ -35,7 +36,7 @@ const (
 // observer checks a rollout from the clients' side: with hammer, a watch, a lease and writes.
 type observer struct {
 	*rollout
-	writes               *harness.Load
+	writes               *load.Writes
 	stopAll              context.CancelFunc
 	running              sync.WaitGroup
 	hammer               *exec.Cmd
@@ -74,9 +75,9 @@ func (c *rollout) observe() *observer {
 	for _, endpoint := range c.endpoints {
 		clients = append(clients, c.Connect(endpoint))
 	}
-	o.writes = harness.StartLoad(ctx, c.T, harness.LoadConfig{
+	o.writes = load.Start(ctx, c.T, load.Config{
 		Writers: 1, Interval: writeInterval, Timeout: writeTimeout, Overlap: true,
-		Write: harness.Puts("load/", clients...),
+		Write: load.Puts("load/", clients...),
 	})
 	o.waitWrites(30)
 	return o

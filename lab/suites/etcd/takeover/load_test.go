@@ -8,7 +8,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/load"
 )
 
 const (
@@ -21,14 +21,14 @@ const (
 func startLoad(
 	ctx context.Context, t *testing.T, clients []*clientv3.Client, lease clientv3.LeaseID,
 	seed uint64,
-) *harness.Load {
+) *load.Writes {
 	var rngs [writers]*rand.Rand
 	for w := range rngs {
 		rngs[w] = rand.New(rand.NewPCG(seed, uint64(w)))
 	}
-	return harness.StartLoad(ctx, t, harness.LoadConfig{
+	return load.Start(ctx, t, load.Config{
 		Writers: writers,
-		Write: func(ctx context.Context, w, n int) (harness.Write, error) {
+		Write: func(ctx context.Context, w, n int) (load.Write, error) {
 			return write(ctx, clients[w%len(clients)], lease, rngs[w], w, n)
 		},
 	})
@@ -37,8 +37,8 @@ func startLoad(
 // write sends a random request. The result has a revision only if the request changed a key.
 func write(
 	ctx context.Context, c *clientv3.Client, lease clientv3.LeaseID, rng *rand.Rand, w, n int,
-) (harness.Write, error) {
-	a := harness.Write{
+) (load.Write, error) {
+	a := load.Write{
 		Key:   fmt.Sprintf("load/%d/%02d", w, rng.IntN(keysEach)),
 		Value: fmt.Sprintf("%d of %d", n, w),
 	}

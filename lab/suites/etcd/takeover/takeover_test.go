@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/load"
 )
 
 var (
@@ -124,7 +125,7 @@ func connect(c *harness.Cluster, user string) (clients []*clientv3.Client) {
 // begin creates a lease, users and roles in etcd, enables authentication and starts the load.
 func begin(
 	ctx context.Context, t *testing.T, c *harness.Cluster, seed uint64,
-) (*expected, *harness.Load) {
+) (*expected, *load.Writes) {
 	t.Helper()
 	first := c.Members[0].Etcd()
 	grant, err := first.Grant(ctx, 3600)

@@ -11,13 +11,14 @@ import (
 
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/load"
 )
 
 // expected is the state that the migrated cluster must have.
 type expected struct {
 	lease clientv3.LeaseID
 	from  int64 // start revision of the watch
-	acked []harness.Write
+	acked []load.Write
 	away  int // the member killed before the others, or -1
 }
 

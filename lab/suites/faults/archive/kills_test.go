@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/load"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/archive/place"
 )
@@ -111,13 +112,13 @@ func TestKills(t *testing.T) {
 }
 
 // startLoad starts writers that put, delete and run transactions on a few hundred keys.
-func startLoad(t *testing.T, clients []*clientv3.Client) *harness.Load {
-	return harness.StartLoad(t.Context(), t, harness.LoadConfig{
+func startLoad(t *testing.T, clients []*clientv3.Client) *load.Writes {
+	return load.Start(t.Context(), t, load.Config{
 		Writers: writers, Timeout: 5 * time.Second,
-		Write: func(ctx context.Context, writer, n int) (harness.Write, error) {
+		Write: func(ctx context.Context, writer, n int) (load.Write, error) {
 			rng := rand.New(rand.NewPCG(*seed, uint64(writer)<<32|uint64(n)))
 			header, err := write(ctx, clients[writer%len(clients)], rng, n)
-			return harness.Write{Revision: header.GetRevision()}, err
+			return load.Write{Revision: header.GetRevision()}, err
 		},
 	})
 }

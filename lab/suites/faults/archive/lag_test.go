@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/load"
 )
 
 var (
@@ -134,14 +135,14 @@ func put(t *testing.T, clients []*clientv3.Client, writers, rate int) float64 {
 	ctx, stop := context.WithTimeout(t.Context(), *phase)
 	defer stop()
 	began, value := time.Now(), string(make([]byte, valueSize))
-	load := harness.StartLoad(ctx, t, harness.LoadConfig{
-		Writers: writers, Write: func(ctx context.Context, w, n int) (harness.Write, error) {
+	load := load.Start(ctx, t, load.Config{
+		Writers: writers, Write: func(ctx context.Context, w, n int) (load.Write, error) {
 			if rate > 0 {
 				due := time.Duration(n*writers+w) * time.Second / time.Duration(rate)
 				wait.For(ctx, due-time.Since(began))
 			}
 			_, err := clients[w%len(clients)].Put(ctx, fmt.Sprint("put/", w, "/", n%100), value)
-			return harness.Write{}, err
+			return load.Write{}, err
 		},
 	})
 	<-ctx.Done()

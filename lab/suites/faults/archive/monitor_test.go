@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/load"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -21,7 +22,7 @@ import (
 type lagMonitor struct {
 	t       *testing.T
 	archive archive.Store
-	load    *harness.Load
+	load    *load.Writes
 	clients []*clientv3.Client
 	members []*harness.Member
 	store   *harness.Member // nil for a directory
@@ -57,7 +58,7 @@ type acked struct {
 }
 
 func startLagMonitor(
-	t *testing.T, s archive.Store, l *harness.Load, clients []*clientv3.Client,
+	t *testing.T, s archive.Store, l *load.Writes, clients []*clientv3.Client,
 	members []*harness.Member, store *harness.Member,
 ) *lagMonitor {
 	t.Helper()

@@ -11,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/load"
 )
 
 var roundsFlag = flag.Int("rolling-rounds", 2,
@@ -41,10 +42,10 @@ func TestRollingRestart(t *testing.T) {
 			random: rand.New(rand.NewPCG(*seedFlag, uint64(i))),
 		})
 	}
-	load := harness.StartLoad(b.Ctx, t, harness.LoadConfig{
+	load := load.Start(b.Ctx, t, load.Config{
 		Writers: rollingClients, Timeout: rollingRequestMax, Drain: true,
-		Write: func(ctx context.Context, i, n int) (harness.Write, error) {
-			return harness.Write{}, registers[i].request(ctx, fmt.Sprint(n))
+		Write: func(ctx context.Context, i, n int) (load.Write, error) {
+			return load.Write{}, registers[i].request(ctx, fmt.Sprint(n))
 		},
 	})
 	ends := newTable("time from SIGTERM to member exit, under load")

@@ -9,7 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/load"
 )
 
 const (
@@ -27,7 +27,7 @@ const (
 
 // startWriters starts the writers that are pinned to each member, and one on each of the other
 // connections. The ledger numbers those connections after the members.
-func (b *trial) startWriters(others ...*grpc.ClientConn) *harness.Load {
+func (b *trial) startWriters(others ...*grpc.ClientConn) *load.Writes {
 	conns := slices.Concat(b.conns, others)
 	return b.startWritersOn(conns, append(slices.Repeat(seq(b.Size), writersPerMember-1),
 		seq(len(conns))...), 0)
@@ -37,13 +37,13 @@ func (b *trial) startWriters(others ...*grpc.ClientConn) *harness.Load {
 // in conns.
 func (b *trial) startWritersOn(
 	conns []*grpc.ClientConn, targets []int, interval time.Duration,
-) *harness.Load {
+) *load.Writes {
 	b.ledger = newLedger(len(targets), len(conns))
-	return harness.StartLoad(b.Ctx, b.T, harness.LoadConfig{
+	return load.Start(b.Ctx, b.T, load.Config{
 		Writers: len(targets), Interval: interval, Timeout: writeMax, Backoff: writePause,
-		Write: func(ctx context.Context, writer, _ int) (harness.Write, error) {
+		Write: func(ctx context.Context, writer, _ int) (load.Write, error) {
 			member := targets[writer]
-			return harness.Write{}, b.ledger.write(ctx, conns[member], writer, member)
+			return load.Write{}, b.ledger.write(ctx, conns[member], writer, member)
 		},
 	})
 }

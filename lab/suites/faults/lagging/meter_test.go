@@ -12,7 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/load"
 )
 
 // undisturbed is the baseline phase.
@@ -54,16 +54,16 @@ func newMeter(usage func() []time.Duration) *meter {
 }
 
 // startPuts puts at a fixed rate, and measures each latency from the time the put was due.
-func (m *meter) startPuts(t *testing.T, conns []*grpc.ClientConn, perSecond int) *harness.Load {
+func (m *meter) startPuts(t *testing.T, conns []*grpc.ClientConn, perSecond int) *load.Writes {
 	began, every, value := time.Now(), time.Second/time.Duration(perSecond), make([]byte, 256)
-	return harness.StartLoad(t.Context(), t, harness.LoadConfig{
+	return load.Start(t.Context(), t, load.Config{
 		Writers: 1, Interval: every, Overlap: true, Timeout: 10 * time.Second, Drain: true,
-		Write: func(ctx context.Context, _, n int) (harness.Write, error) {
+		Write: func(ctx context.Context, _, n int) (load.Write, error) {
 			put := &pb.PutRequest{Key: fmt.Appendf(nil, "put/%04d", n%1000), Value: value}
 			end := m.begin(began.Add(time.Duration(n+1) * every))
 			_, err := pb.NewKVClient(conns[n%len(conns)]).Put(ctx, put)
 			end(err)
-			return harness.Write{}, err
+			return load.Write{}, err
 		},
 	})
 }

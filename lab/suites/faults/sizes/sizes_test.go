@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/load"
 )
 
 var (
@@ -101,16 +102,16 @@ func measure(
 	var mu sync.Mutex
 	var period atomic.Pointer[[]time.Duration]
 	period.Store(&idle)
-	load := harness.StartLoad(c.Ctx, t, harness.LoadConfig{
+	load := load.Start(c.Ctx, t, load.Config{
 		Writers: 1, Interval: putInterval, Overlap: true, Drain: true, Timeout: time.Minute,
-		Write: func(ctx context.Context, _, n int) (harness.Write, error) {
+		Write: func(ctx context.Context, _, n int) (load.Write, error) {
 			latencies, began := period.Load(), time.Now()
 			_, err := client.Put(ctx, fmt.Sprint("/puts/", n%100), "v")
 			latency := time.Since(began)
 			mu.Lock()
 			defer mu.Unlock()
 			*latencies = append(*latencies, latency)
-			return harness.Write{}, err
+			return load.Write{}, err
 		},
 	})
 	for range *rounds {

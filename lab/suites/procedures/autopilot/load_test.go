@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/load"
 )
 
 const (
@@ -17,22 +18,22 @@ const (
 )
 
 // startLoad writes a new key with every put.
-func startLoad(c *harness.Cluster) *harness.Load {
+func startLoad(c *harness.Cluster) *load.Writes {
 	var clients [writers]*client.Client
 	for i := range clients {
 		clients[i] = connect(c.Members...)
 	}
-	return harness.StartLoad(c.T.Context(), c.T, harness.LoadConfig{
+	return load.Start(c.T.Context(), c.T, load.Config{
 		Writers: writers, Interval: writeInterval, Timeout: 2 * time.Second,
-		Write: func(ctx context.Context, writer, n int) (harness.Write, error) {
+		Write: func(ctx context.Context, writer, n int) (load.Write, error) {
 			key := fmt.Sprintf("load/%d/%08d", writer, n)
 			value := fmt.Sprintf("%0100s", key)
 			resp, err := clients[writer].Put(ctx,
 				&pb.PutRequest{Key: []byte(key), Value: []byte(value)})
 			if err != nil {
-				return harness.Write{}, err
+				return load.Write{}, err
 			}
-			return harness.Write{Key: key, Value: value, Revision: resp.Header.Revision}, nil
+			return load.Write{Key: key, Value: value, Revision: resp.Header.Revision}, nil
 		},
 	})
 }

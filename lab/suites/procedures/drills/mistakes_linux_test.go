@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/load"
 )
 
 // This file has the mistakes that must cost no data. Package operator has those that may.
@@ -225,7 +226,7 @@ func churnTenants(d *drill) {
 			d.importSnapshot(d.path("root.db"))
 		}
 		if key := loadPrefix + fmt.Sprint(rand.Uint64()); !deleted[s] {
-			s.writes = append(s.writes, harness.Write{Key: key, Revision: d.put(s, key, "")})
+			s.writes = append(s.writes, load.Write{Key: key, Revision: d.put(s, key, "")})
 		}
 	}
 	for _, s := range d.tenants() {

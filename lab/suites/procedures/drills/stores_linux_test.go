@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/load"
 )
 
 const (
@@ -34,14 +35,14 @@ type store struct {
 	admin     string   // the common name of its administrator's certificate
 	settings  []string // the flags of "kvorum cluster create"
 	client    *clientv3.Client
-	load      *harness.Load // nil while the clients are stopped
+	load      *load.Writes // nil while the clients are stopped
 	loadBegan time.Time
 	events    clientv3.WatchChan // of the load
 	unwatch   func()
 
-	contents []string        // see drill.contents
-	writes   []harness.Write // those of the stopped loads that must exist
-	revision int64           // the highest that a client has seen
+	contents []string     // see drill.contents
+	writes   []load.Write // those of the stopped loads that must exist
+	revision int64        // the highest that a client has seen
 }
 
 func (d *drill) newStore(name, port, admin string) *store {
@@ -143,9 +144,9 @@ func (d *drill) startClients() {
 		s.loadBegan, s.unwatch = time.Now(), cancel
 		s.events = s.client.Watch(ctx, prefix, clientv3.WithPrefix(),
 			clientv3.WithRev(s.revision+1))
-		s.load = harness.StartLoad(d.Ctx, d.T, harness.LoadConfig{
+		s.load = load.Start(d.Ctx, d.T, load.Config{
 			Writers: 1, Interval: 200 * time.Millisecond, Timeout: requestTimeout, Drain: true,
-			Write: harness.Puts(prefix, s.client),
+			Write: load.Puts(prefix, s.client),
 		})
 	}
 	d.awaitClients("with all machines running")

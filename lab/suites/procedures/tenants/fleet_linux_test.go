@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/lab/harness"
 	"github.com/kvorum/kvorum/lab/harness/kube"
+	"github.com/kvorum/kvorum/lab/load"
 )
 
 var (
@@ -34,7 +35,7 @@ type fleet struct {
 
 // tenant is the load on a logical cluster. stored returns the names of the objects that it has.
 type tenant struct {
-	load   *harness.Load
+	load   *load.Writes
 	stored func(context.Context) ([]string, error)
 }
 
@@ -136,15 +137,15 @@ func (f *fleet) install() {
 	}
 }
 
-func (f *fleet) add(write harness.WriteFunc, stored func(context.Context) ([]string, error)) {
-	f.tenants = append(f.tenants, tenant{harness.StartLoad(f.Ctx, f.T, harness.LoadConfig{
+func (f *fleet) add(write load.WriteFunc, stored func(context.Context) ([]string, error)) {
+	f.tenants = append(f.tenants, tenant{load.Start(f.Ctx, f.T, load.Config{
 		Writers: 1, Interval: time.Second, Timeout: 15 * time.Second, Write: write,
 	}), stored})
 }
 
 func (f *fleet) addClient(urls []string) {
 	c := f.Connect(urls...)
-	f.add(harness.Puts("k", c), func(ctx context.Context) (keys []string, err error) {
+	f.add(load.Puts("k", c), func(ctx context.Context) (keys []string, err error) {
 		resp, err := c.Get(ctx, "k", clientv3.WithPrefix())
 		if err != nil {
 			return nil, err
@@ -180,11 +181,11 @@ func (f *fleet) addControlPlane(urls []string) {
 			ResourceVersion int64 `json:",string"`
 		}
 	}
-	create := func(ctx context.Context, writer, n int) (harness.Write, error) {
+	create := func(ctx context.Context, writer, n int) (load.Write, error) {
 		var o object
 		body := fmt.Sprintf(`{"metadata": {"generateName": "c%d-%d-"}}`, writer, n)
 		err := call(ctx, http.MethodPost, body, &o)
-		return harness.Write{Key: o.Metadata.Name, Revision: o.Metadata.ResourceVersion}, err
+		return load.Write{Key: o.Metadata.Name, Revision: o.Metadata.ResourceVersion}, err
 	}
 	f.add(create, func(ctx context.Context) (names []string, err error) {
 		var list struct{ Items []object }

@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/load"
 )
 
 const (
@@ -23,19 +24,19 @@ func connect(c *harness.Cluster) *clientv3.Client {
 }
 
 // startWriters starts clients that each put their own keys in sequence. A put may be retried once.
-func startWriters(c *harness.Cluster) *harness.Load {
-	var puts [writers]harness.WriteFunc
+func startWriters(c *harness.Cluster) *load.Writes {
+	var puts [writers]load.WriteFunc
 	for i := range puts {
-		puts[i] = harness.Puts("", connect(c))
+		puts[i] = load.Puts("", connect(c))
 	}
-	attempt := func(ctx context.Context, writer, n int) (harness.Write, error) {
+	attempt := func(ctx context.Context, writer, n int) (load.Write, error) {
 		ctx, cancel := context.WithTimeout(ctx, requestMax)
 		defer cancel()
 		return puts[writer](ctx, writer, n)
 	}
-	return harness.StartLoad(c.Ctx, c.T, harness.LoadConfig{
+	return load.Start(c.Ctx, c.T, load.Config{
 		Writers: writers, Timeout: 2 * requestMax, Drain: true,
-		Write: func(ctx context.Context, writer, n int) (harness.Write, error) {
+		Write: func(ctx context.Context, writer, n int) (load.Write, error) {
 			w, err := attempt(ctx, writer, n)
 			if err != nil {
 				c.T.Logf("put %d of writer %d failed; retrying: %v", n, writer, err)

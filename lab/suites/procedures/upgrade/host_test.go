@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/host/hostclient"
 	"github.com/kvorum/kvorum/host/hostpb"
 	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/load"
 )
 
 var testHost = flag.Bool("host", false, "also test package host, which compiles it in each release")
@@ -109,14 +110,14 @@ func upgradeCounters(c *harness.Cluster, program string) {
 		resp, _ := hostpb.NewHostClient(client).Members(c.Ctx, &hostpb.MembersRequest{})
 		return len(slices.DeleteFunc(resp.GetMembers(), (*hostpb.Member).GetLearner)) == 3
 	})
-	load := harness.StartLoad(c.Ctx, c.T, harness.LoadConfig{
+	load := load.Start(c.Ctx, c.T, load.Config{
 		Writers: 1, Timeout: c.Poll.Timeout, Drain: true,
-		Write: func(ctx context.Context, _, n int) (harness.Write, error) {
+		Write: func(ctx context.Context, _, n int) (load.Write, error) {
 			count, err := increment(ctx, client)
 			if err == nil && count != int64(n+1) {
 				err = fmt.Errorf("the count is %d, want %d", count, n+1)
 			}
-			return harness.Write{}, err
+			return load.Write{}, err
 		},
 	})
 	for _, m := range c.Members {
