@@ -129,7 +129,7 @@ func (a admin) ApplyLog(ctx context.Context, data []byte) (Index, error) {
 	return at, nil
 }
 
-// HasNewID implements raftadmin.Replacer.
+// HasNewID implements raftadmin.Member.
 func (a admin) HasNewID(ctx context.Context, r raftadmin.Row) bool {
 	found := a.m.client.Hello(ctx, probe.At(plainAddress(r)))
 	return found.Hello.GetName() == r.Name && found.ID() != r.ID

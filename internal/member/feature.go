@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/cluster/health"
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/handshake"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
@@ -81,7 +82,8 @@ type Extensions struct {
 
 // SizeObserver is notified on the apply goroutine, and must not block or call the store.
 type SizeObserver interface {
-	store.SizeObserver
+	// Resized is called for each put and delete, before its batch is committed.
+	Resized(mvcc.Resize)
 	// Open is called before the first change, once all features are attached. It may read files.
 	Open()
 	// Installed is called when a snapshot has replaced the database.

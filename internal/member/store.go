@@ -5,7 +5,6 @@ import (
 	"io"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/member/admission"
@@ -45,13 +44,12 @@ func (s *Server) openStore(have datadir.Identity, damage *integrity.Notifier) (e
 
 // attachStore lets the store call the services. It precedes the first Apply.
 func (s *Server) attachStore() {
-	observer := storeObserver{s.Watches.Hub, s.Admission}
-	if s.extensions.Sizes == nil { // the store then skips the work for each key
-		s.store.Observe(observer)
-	} else {
-		s.extensions.Sizes.Open()
-		s.store.Observe(sizeObserver{observer, s.extensions.Sizes})
+	sizes := s.extensions.Sizes
+	if sizes != nil { // otherwise the store skips the work for each key
+		sizes.Open()
+		s.store.ObserveSizes(sizes.Resized)
 	}
+	s.store.Observe(storeObserver{s.Watches.Hub, s.Admission, sizes})
 	s.store.ObserveTokens(s.Auth.Tokens())
 	s.store.ObserveLeases(s.Leases.Lessor)
 	s.store.ObserveMembers(s.book.update)
@@ -90,27 +88,16 @@ func (s *Server) storeOptions() store.Options {
 type storeObserver struct {
 	*watch.Hub
 	admission *admission.Cluster
+	sizes     SizeObserver // may be nil
 }
 
-// Installed also notifies the admission controller.
+// Installed also notifies the admission controller and Extensions.Sizes.
 func (o storeObserver) Installed(revision int64) {
 	o.Hub.Installed(revision)
 	o.admission.SnapshotInstalled()
-}
-
-// sizeObserver also passes the changes of the store to Extensions.Sizes.
-type sizeObserver struct {
-	storeObserver
-	sizes SizeObserver
-}
-
-// Resized implements store.SizeObserver.
-func (o sizeObserver) Resized(r mvcc.Resize) { o.sizes.Resized(r) }
-
-// Installed also notifies Extensions.Sizes.
-func (o sizeObserver) Installed(revision int64) {
-	o.storeObserver.Installed(revision)
-	o.sizes.Installed()
+	if o.sizes != nil {
+		o.sizes.Installed()
+	}
 }
 
 // timedStore wraps the store to measure flushes and incoming snapshots.

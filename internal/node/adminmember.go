@@ -122,3 +122,6 @@ func (m adminMember) Change(ctx context.Context, c raftadmin.Change) (raftadmin.
 	t, err := m.cluster.ChangeMembers(ctx, change)
 	return toAdminTable(t), err
 }
+
+// HasNewID returns false, because only "kvorum member replace" replaces a member of the store.
+func (adminMember) HasNewID(context.Context, raftadmin.Row) bool { return false }

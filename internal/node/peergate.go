@@ -21,6 +21,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 )
 
@@ -295,7 +296,7 @@ func (l guardedListener) Accept() (net.Conn, error) {
 	}
 	if state := portmux.State(conn); state != nil {
 		if leaf := l.gate.suspect(state.PeerCertificates); leaf != nil {
-			return &suspectConn{Conn: conn, gate: l.gate, leaf: leaf}, nil
+			return &suspectConn{Wrapper: netutil.Wrapper{Conn: conn}, gate: l.gate, leaf: leaf}, nil
 		}
 	}
 	return conn, nil
@@ -304,7 +305,7 @@ func (l guardedListener) Accept() (net.Conn, error) {
 // suspectConn is a connection that works only while the gate is not needed, or once its caller has
 // turned out to be a member.
 type suspectConn struct {
-	net.Conn
+	netutil.Wrapper
 	gate     *peerGate
 	leaf     *x509.Certificate
 	isMember atomic.Bool
@@ -339,6 +340,3 @@ func (c *suspectConn) Write(b []byte) (int, error) {
 	}
 	return c.Conn.Write(b)
 }
-
-// NetConn returns the underlying connection.
-func (c *suspectConn) NetConn() net.Conn { return c.Conn }

@@ -78,10 +78,8 @@ func archiveKeys(a *archive.Config) (fingerprints []string) {
 	if a == nil {
 		return nil
 	}
-	if store, isEncrypted := a.Store.(interface{ PublicKeys() []string }); isEncrypted {
-		for _, key := range store.PublicKeys() {
-			fingerprints = append(fingerprints, health.Fingerprint([]byte(key)))
-		}
+	for _, key := range archive.PublicKeys(a.Store) {
+		fingerprints = append(fingerprints, health.Fingerprint([]byte(key)))
 	}
 	slices.Sort(fingerprints)
 	return fingerprints

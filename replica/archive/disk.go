@@ -21,6 +21,9 @@ type fileSystem interface {
 // osDisk is the real file system.
 type osDisk struct{ vfs.FS }
 
+// Unwrap implements vfs.FS.
+func (d osDisk) Unwrap() vfs.FS { return d.FS }
+
 func (d osDisk) mkdir(path string, s sharing) error {
 	if err := os.Mkdir(path, 0o700); err != nil {
 		return err

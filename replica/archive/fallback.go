@@ -1,10 +1,8 @@
 package archive
 
 import (
-	"context"
 	"errors"
 	"slices"
-	"strings"
 )
 
 // baseError reports that a restore failed because its base snapshot is unusable.
@@ -37,7 +35,7 @@ func Around(from Store, failed error) (around Store, why error) {
 	if !errors.As(failed, &bad) {
 		return nil, nil
 	}
-	return hidingStore{from, bad.prefix}, bad.cause
+	return view{store: from, hidden: bad.prefix}, bad.cause
 }
 
 // RestoreAround calls restore, and retries without the base snapshot as long as [Around] finds a
@@ -64,22 +62,4 @@ func RestoreAround(from Store, restore func(Store) (*Restored, error)) (*Restore
 		}
 		from, passed = around, append(passed, why.Error())
 	}
-}
-
-// hidingStore is a Store whose listings omit the objects with a given prefix.
-type hidingStore struct {
-	Store
-	prefix string
-}
-
-// List implements Store.
-func (w hidingStore) List(
-	ctx context.Context, prefix, after string, visit func(Object) error,
-) error {
-	return w.Store.List(ctx, prefix, after, func(o Object) error {
-		if strings.HasPrefix(o.Name, w.prefix) {
-			return nil
-		}
-		return visit(o)
-	})
 }

@@ -205,6 +205,9 @@ func (k keyed) Read(ctx context.Context, name string) ([]byte, error) {
 	return data, err
 }
 
+func (keyed) PublicKeys() []string    { return nil }
+func (keyed) UnencryptedReads() int64 { return 0 }
+
 func (k keyed) Current(ctx context.Context, name string) (bool, error) {
 	data, err := k.memory.Read(ctx, name)
 	return bytes.HasPrefix(data, k.head()), err

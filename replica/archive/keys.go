@@ -13,20 +13,26 @@ import (
 // decrypted is locked. A recorder continues after a locked run only if the run belongs to its
 // own group, which the name of the run's owner object shows without a key.
 
-// encrypter is a Store that encrypts objects.
-type encrypter interface {
+// Encrypter is implemented by a Store that encrypts objects, such as one from package place with a
+// key file. A wrapper of such a store must implement it too. The stores that Below and Around return
+// do not, so use the functions IsEncrypted, PublicKeys and UnencryptedReads to examine a store.
+type Encrypter interface {
 	// Current reports whether an object is encrypted with the store's current key.
 	Current(ctx context.Context, name string) (bool, error)
+	// PublicKeys returns the keys for which new objects are encrypted.
+	PublicKeys() []string
+	// UnencryptedReads returns how many unencrypted objects with data were read.
+	UnencryptedReads() int64
 }
 
 // encrypterOf returns the encrypting layer of a store, or nil, and the prefix that the
 // store's objects have in that layer.
-func encrypterOf(s Store) (e encrypter, prefix string) {
-	if b, ok := s.(below); ok {
-		e, prefix = encrypterOf(b.store)
-		return e, prefix + b.prefix
+func encrypterOf(s Store) (e Encrypter, prefix string) {
+	if v, ok := s.(view); ok {
+		e, prefix = encrypterOf(v.store)
+		return e, prefix + v.prefix
 	}
-	e, _ = s.(encrypter)
+	e, _ = s.(Encrypter)
 	return e, ""
 }
 
@@ -38,11 +44,18 @@ func IsEncrypted(s Store) bool {
 
 // UnencryptedReads returns how many objects with unencrypted data a store with a key has read.
 func UnencryptedReads(s Store) int64 {
-	e, _ := encrypterOf(s)
-	if counter, ok := e.(interface{ UnencryptedReads() int64 }); ok {
-		return counter.UnencryptedReads()
+	if e, _ := encrypterOf(s); e != nil {
+		return e.UnencryptedReads()
 	}
 	return 0
+}
+
+// PublicKeys returns the keys for which a store encrypts new objects, or nil if it does not.
+func PublicKeys(s Store) []string {
+	if e, _ := encrypterOf(s); e != nil {
+		return e.PublicKeys()
+	}
+	return nil
 }
 
 // needsRekey reports whether an object was written before the current key was introduced.

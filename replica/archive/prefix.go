@@ -7,54 +7,63 @@ import (
 
 // Below returns the part of s under the prefix name + "/", so that several groups can keep their
 // archives in one location. name must not contain a slash.
-func Below(s Store, name string) Store { return below{s, name + "/"} }
+func Below(s Store, name string) Store { return view{store: s, prefix: name + "/"} }
 
-type below struct {
+// view is a part of another store. It is this package's only wrapper of a Store, so only it has to
+// preserve the optional interfaces: it implements Comparer, and encrypterOf looks through it.
+type view struct {
 	store  Store
-	prefix string // ends with a slash
+	prefix string // precedes all names in store; "" or ends with a slash
+	hidden string // if not "", List omits the names that start with it
 }
 
-var _ Comparer = below{}
+var _ Comparer = view{}
 
 // String implements Store.
-func (b below) String() string {
-	return strings.TrimSuffix(b.store.String(), "/") + "/" + strings.TrimSuffix(b.prefix, "/")
+func (v view) String() string {
+	if v.prefix == "" {
+		return v.store.String()
+	}
+	return strings.TrimSuffix(v.store.String(), "/") + "/" + strings.TrimSuffix(v.prefix, "/")
 }
 
 // Create implements Store.
-func (b below) Create(ctx context.Context, name string, data []byte) error {
-	return b.store.Create(ctx, b.prefix+name, data)
+func (v view) Create(ctx context.Context, name string, data []byte) error {
+	return v.store.Create(ctx, v.prefix+name, data)
 }
 
 // Put implements Store.
-func (b below) Put(ctx context.Context, name string, data []byte) error {
-	return b.store.Put(ctx, b.prefix+name, data)
+func (v view) Put(ctx context.Context, name string, data []byte) error {
+	return v.store.Put(ctx, v.prefix+name, data)
 }
 
 // Read implements Store.
-func (b below) Read(ctx context.Context, name string) ([]byte, error) {
-	return b.store.Read(ctx, b.prefix+name)
+func (v view) Read(ctx context.Context, name string) ([]byte, error) {
+	return v.store.Read(ctx, v.prefix+name)
 }
 
 // Holds implements Comparer.
-func (b below) Holds(ctx context.Context, name string, data []byte) (bool, error) {
-	return holds(ctx, b.store, b.prefix+name, data)
+func (v view) Holds(ctx context.Context, name string, data []byte) (bool, error) {
+	return holds(ctx, v.store, v.prefix+name, data)
 }
 
 // List implements Store.
-func (b below) List(
+func (v view) List(
 	ctx context.Context, prefix, after string, visit func(Object) error,
 ) error {
 	if after != "" {
-		after = b.prefix + after
+		after = v.prefix + after
 	}
-	return b.store.List(ctx, b.prefix+prefix, after, func(o Object) error {
-		o.Name = strings.TrimPrefix(o.Name, b.prefix)
+	return v.store.List(ctx, v.prefix+prefix, after, func(o Object) error {
+		o.Name = strings.TrimPrefix(o.Name, v.prefix)
+		if v.hidden != "" && strings.HasPrefix(o.Name, v.hidden) {
+			return nil
+		}
 		return visit(o)
 	})
 }
 
 // Remove implements Store.
-func (b below) Remove(ctx context.Context, name string) error {
-	return b.store.Remove(ctx, b.prefix+name)
+func (v view) Remove(ctx context.Context, name string) error {
+	return v.store.Remove(ctx, v.prefix+name)
 }

@@ -168,4 +168,6 @@ func (in *Inspection) readEngine(dir string, e Engine) error {
 // unlockedFS keeps Pebble from writing its lock file. Inspect holds the directory's lock instead.
 type unlockedFS struct{ vfs.FS }
 
+func (u unlockedFS) Unwrap() vfs.FS { return u.FS }
+
 func (unlockedFS) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }

@@ -34,14 +34,29 @@ type websocketProxy struct {
 
 // ServeHTTP upgrades WebSocket requests and passes all other requests through.
 func (o *websocketProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if _, ok := w.(http.Hijacker); !ok || !isWebsocketUpgrade(r) {
+	raw := hijackable(w)
+	if raw == nil || !isWebsocketUpgrade(r) {
 		o.next.ServeHTTP(w, r)
 		return
 	}
 	websocket.Server{Handshake: o.handshake, Handler: func(conn *websocket.Conn) {
-		o.serve(conn,
-			r)
-	}}.ServeHTTP(w, r)
+		o.serve(conn, r)
+	}}.ServeHTTP(raw, r)
+}
+
+// hijackable returns the layer of w that implements http.Hijacker, which package websocket
+// requires. It returns nil for HTTP/2.
+func hijackable(w http.ResponseWriter) http.ResponseWriter {
+	for {
+		switch layer := w.(type) {
+		case http.Hijacker:
+			return w
+		case interface{ Unwrap() http.ResponseWriter }:
+			w = layer.Unwrap()
+		default:
+			return nil
+		}
+	}
 }
 
 func isWebsocketUpgrade(r *http.Request) bool {

@@ -52,10 +52,10 @@ func serveWebsocket(t *testing.T, cors ...string) (address string, watch tokenWa
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := httptest.NewServer(handlerOf(t, Config{
+	s := httptest.NewServer(withFailover(handlerOf(t, Config{
 		Member: &fakeMember{}, Gateway: conn, MaxRequestBytes: 1 << 20,
 		Settings: Settings{CORS: cors},
-	}))
+	})))
 	t.Cleanup(func() { conn.Close(); g.Stop(); s.Close() })
 	return strings.TrimPrefix(s.URL, "http://"), watch
 }
@@ -88,6 +88,7 @@ func TestWebsocket(t *testing.T) {
 		want      string
 	}{
 		{nil, nil, ""},
+		{http.Header{"User-Agent": {"Patroni/4"}}, nil, ""}, // withFailover wraps its response
 		{http.Header{"Authorization": {"plain"}}, nil, `,"cancel_reason":"plain"`},
 		{nil, []string{"Bearer", "secret"}, `,"cancel_reason":"Bearer secret"`},
 		{

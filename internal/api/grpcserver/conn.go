@@ -19,6 +19,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 const (
@@ -678,13 +679,12 @@ func (c *conn) flushAndHalfClose() {
 	for c.writing {
 		c.writable.Wait()
 	}
-	half, ok := c.nc.(interface{ CloseWrite() error })
-	if !ok || !c.closing {
+	if !c.closing {
 		return
 	}
 	c.mu.Unlock()
 	defer c.mu.Lock()
-	if half.CloseWrite() == nil && c.nc.SetReadDeadline(time.Now().Add(closeTimeout)) == nil {
+	if netutil.CloseWrite(c.nc) == nil && c.nc.SetReadDeadline(time.Now().Add(closeTimeout)) == nil {
 		_, _ = io.Copy(io.Discard, c.nc)
 	}
 }

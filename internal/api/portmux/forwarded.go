@@ -5,6 +5,8 @@ import (
 	"crypto/tls"
 	"net"
 	"sync"
+
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // Forwards tracks the connections that proxies have opened on behalf of clients. The zero value is
@@ -19,7 +21,7 @@ type Forwards struct {
 func (f *Forwards) Add(
 	conn net.Conn, proxy string, client net.Addr, state *tls.ConnectionState,
 ) net.Conn {
-	c := &forwardedConn{replayConn: replayConn{Conn: conn}, in: f, client: client, state: state}
+	c := &forwardedConn{Wrapper: netutil.Wrapper{Conn: conn}, in: f, client: client, state: state}
 	c.draining, c.drain = context.WithCancel(context.Background())
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -42,7 +44,7 @@ func (f *Forwards) Drain(proxy string) {
 }
 
 type forwardedConn struct {
-	replayConn
+	netutil.Wrapper
 	in       *Forwards
 	client   net.Addr
 	state    *tls.ConnectionState
@@ -65,16 +67,10 @@ type drainKey struct{}
 
 // WithDrain returns a context for the requests of conn, for use with OnDrain and IsDraining.
 func WithDrain(ctx context.Context, conn net.Conn) context.Context {
-	for {
-		switch c := conn.(type) {
-		case *forwardedConn:
-			return context.WithValue(ctx, drainKey{}, c.draining)
-		case interface{ NetConn() net.Conn }:
-			conn = c.NetConn()
-		default:
-			return ctx
-		}
+	if c, ok := netutil.Find[*forwardedConn](conn); ok {
+		return context.WithValue(ctx, drainKey{}, c.draining)
 	}
+	return ctx
 }
 
 // OnDrain is like context.AfterFunc, but calls f once Forwards.Drain applies to the connection of

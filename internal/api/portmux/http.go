@@ -46,7 +46,7 @@ func ConfigureHTTP(s *http.Server) *http.Server {
 }
 
 type httpConn struct {
-	net.Conn
+	conn  net.Conn
 	state *tls.ConnectionState
 }
 
@@ -64,8 +64,8 @@ func (c *httpConn) serveUnframed(handler http.Handler, w http.ResponseWriter, r 
 }
 
 func (c *httpConn) setUnfinished(unfinished bool) {
-	netutil.ResetOnClose(c.Conn, unfinished)
-	if conn, ok := c.Conn.(*replayConn); ok {
+	netutil.ResetOnClose(c.conn, unfinished)
+	if conn, ok := netutil.Find[*replayConn](c.conn); ok {
 		conn.unfinished.Store(unfinished)
 	}
 }

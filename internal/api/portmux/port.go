@@ -241,7 +241,7 @@ func (p *Port) classify(raw net.Conn) (net.Conn, func(net.Conn), error) {
 	if p.cfg.Protocols == OnlyHTTP {
 		// net/http recognizes the negotiated HTTP/2 only on a bare *tls.Conn.
 		if s := State(conn); s == nil || s.NegotiatedProtocol != http2.NextProtoTLS {
-			conn = &replayConn{Conn: conn}
+			conn = replay(conn, nil)
 		}
 		return conn, p.http.deliver, nil
 	}
@@ -250,9 +250,9 @@ func (p *Port) classify(raw net.Conn) (net.Conn, func(net.Conn), error) {
 	case err != nil:
 		return nil, nil, err
 	case v == isHTTP1 && p.cfg.Protocols == Both:
-		return &replayConn{Conn: conn, buffered: prefix}, p.http.deliver, nil
+		return replay(conn, prefix), p.http.deliver, nil
 	case v == isHTTP2 || p.cfg.Protocols == OnlyGRPC:
-		return &replayConn{Conn: conn, buffered: prefix}, p.grpc.deliver, nil
+		return replay(conn, prefix), p.grpc.deliver, nil
 	}
 	// Send no error response: a client that speaks another protocol would not understand it.
 	return nil, nil, errUnknownProtocol
@@ -268,7 +268,7 @@ func (p *Port) stripMark(conn net.Conn) (net.Conn, bool, error) {
 		return nil, false, err
 	}
 	if prefix[0] != p.cfg.Mark[0] {
-		return &replayConn{Conn: conn, buffered: prefix[:1]}, false, nil
+		return replay(conn, prefix[:1]), false, nil
 	}
 	if _, err := io.ReadFull(conn, prefix[1:]); err != nil || string(prefix) != p.cfg.Mark {
 		return nil, false, errUnknownProtocol
@@ -284,7 +284,7 @@ func (p *Port) decrypt(conn, raw net.Conn) (net.Conn, error) {
 		if _, err := conn.Read(first); err != nil {
 			return nil, err
 		}
-		conn = &replayConn{Conn: conn, buffered: first}
+		conn = replay(conn, first)
 		if first[0] != tlsHandshake {
 			return conn, nil
 		}
@@ -393,10 +393,14 @@ func (h *subListener) Addr() net.Addr { return h.addr }
 // replayConn returns the bytes consumed during classification before it reads from the connection.
 // Read must not be called concurrently.
 type replayConn struct {
-	net.Conn
+	netutil.Wrapper
 	buffered []byte
 	// unfinished is set while a regular close would pass for the end of a response.
 	unfinished atomic.Bool
+}
+
+func replay(conn net.Conn, buffered []byte) *replayConn {
+	return &replayConn{Wrapper: netutil.Wrapper{Conn: conn}, buffered: buffered}
 }
 
 // Close closes the connection, or resets it in the middle of a response.
@@ -419,14 +423,3 @@ func (c *replayConn) Read(b []byte) (int, error) {
 	}
 	return n, nil
 }
-
-// CloseWrite shuts down the writing side, if the underlying connection supports that.
-func (c *replayConn) CloseWrite() error {
-	if inner, ok := c.Conn.(interface{ CloseWrite() error }); ok {
-		return inner.CloseWrite()
-	}
-	return errors.ErrUnsupported
-}
-
-// NetConn returns the underlying connection.
-func (c *replayConn) NetConn() net.Conn { return c.Conn }

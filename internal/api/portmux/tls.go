@@ -7,24 +7,21 @@ import (
 	"net"
 
 	"google.golang.org/grpc/credentials"
+
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // State returns the TLS state of a connection accepted from a Port, or nil for a plaintext
 // connection.
 func State(conn net.Conn) *tls.ConnectionState {
-	for {
-		switch c := conn.(type) {
-		case *tls.Conn:
-			state := c.ConnectionState()
-			return &state
-		case *forwardedConn:
-			return c.state
-		case interface{ NetConn() net.Conn }:
-			conn = c.NetConn()
-		default:
-			return nil
-		}
+	// A proxy's own TLS session is below the client's state.
+	if c, ok := netutil.Find[*forwardedConn](conn); ok {
+		return c.state
 	}
+	if c, ok := netutil.Find[*tls.Conn](conn); ok {
+		return new(c.ConnectionState())
+	}
+	return nil
 }
 
 // Credentials returns transport credentials for a gRPC server behind a Port. The Port has already

@@ -33,6 +33,9 @@ type Member interface {
 	ApplyLog(ctx context.Context, data []byte) (group.Index, error)
 	// Change returns once the membership change is applied on this member.
 	Change(ctx context.Context, c Change) (Table, error)
+	// HasNewID reports whether the server at the address of r has the name of r, but another ID. If
+	// it returns true, a row in Change.New must replace the member with the same name.
+	HasNewID(ctx context.Context, r Row) bool
 	// Status converts an error returned by the member to a gRPC status.
 	Status(err error) error
 }

@@ -134,12 +134,6 @@ func changedSince(previous uint64, table Table) error {
 	return fmt.Errorf("configuration changed since %d (latest is %d)", previous, table.ConfigIndex)
 }
 
-// Replacer is a Member for which a row in Change.New replaces the member with the same name.
-type Replacer interface {
-	// HasNewID reports whether the server at the address of r has the name of r, but another ID.
-	HasNewID(ctx context.Context, r Row) bool
-}
-
 // planAdd is like directory.add, but replaces a member that has lost its data directory.
 func (s *Service) planAdd(
 	ctx context.Context, d directory, id, address string, vote bool,
@@ -151,7 +145,7 @@ func (s *Service) planAdd(
 	known, found := d.find(id)
 	r := known.member
 	r.PeerURLs, r.AutoPromote = urls, vote || !r.IsLearner
-	if m, ok := s.member.(Replacer); ok && found && r.Name == id && m.HasNewID(ctx, r) {
+	if found && r.Name == id && s.member.HasNewID(ctx, r) {
 		return Change{New: []Row{r}}, nil
 	}
 	return d.add(id, address, vote)

@@ -180,7 +180,7 @@ func (f *forwarder) pipe(client, member net.Conn, peerURL string) {
 	var sending sync.WaitGroup
 	sending.Go(func() {
 		// A client may close its side and still wait for the response.
-		if relay(member, client) != nil || closeWrite(member) != nil {
+		if relay(member, client) != nil || netutil.CloseWrite(member) != nil {
 			closeBoth()
 		}
 	})
@@ -189,7 +189,7 @@ func (f *forwarder) pipe(client, member net.Conn, peerURL string) {
 		netutil.ResetOnClose(client, false)
 	}
 	// Closing a socket with unread data resets it, which would discard the last responses.
-	if !hasEnded.Load() || closeWrite(client) != nil {
+	if !hasEnded.Load() || netutil.CloseWrite(client) != nil {
 		closeBoth()
 	}
 	defer time.AfterFunc(forwardCloseTimeout, closeBoth).Stop()
@@ -200,13 +200,6 @@ func relay(to io.Writer, from io.Reader) error {
 	_, err := io.CopyBuffer(struct{ io.Writer }{to}, struct{ io.Reader }{from},
 		make([]byte, forwardBufferBytes))
 	return err
-}
-
-func closeWrite(conn net.Conn) error {
-	if half, ok := conn.(interface{ CloseWrite() error }); ok {
-		return half.CloseWrite()
-	}
-	return errors.ErrUnsupported
 }
 
 // requestDrain requests a peer, once, to drain the connections that this machine has forwarded to

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // selection returns the logical cluster that a client selects, or nil for the root. port is the
@@ -88,10 +89,11 @@ func (r *router) divert(v *view, port *Entry, state *tls.ConnectionState) func(n
 		err = fmt.Errorf("the client may belong to a logical cluster whose entry is unreadable, "+
 			"in %s: %s", v.unknownEntry, unloadedEntryAdvice)
 	}
+	if err != nil {
+		return func(conn net.Conn) { r.reject(conn, err) }
+	}
 	return func(conn net.Conn) {
-		if err != nil {
-			r.reject(conn, err)
-		} else if !r.tasks.spawn(func() { r.deliver(e, conn, state) }) {
+		if !r.tasks.spawn(func() { r.deliver(e, conn, state) }) {
 			_ = conn.Close()
 		}
 	}
@@ -142,13 +144,11 @@ type routedConn struct {
 }
 
 func newRoutedConn(conn net.Conn, port uint64) routedConn {
-	switch c := conn.(type) {
-	case *tls.Conn:
+	if c, ok := netutil.Find[*tls.Conn](conn); ok {
 		return routedConn{secure: weak.Make(c), port: port}
-	case *net.TCPConn:
+	}
+	if c, ok := netutil.Find[*net.TCPConn](conn); ok {
 		return routedConn{plain: weak.Make(c), port: port}
-	case interface{ NetConn() net.Conn }:
-		return newRoutedConn(c.NetConn(), port)
 	}
 	return routedConn{}
 }

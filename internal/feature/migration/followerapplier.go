@@ -135,7 +135,7 @@ func (a *applier) resolve(req *pb.InternalRaftRequest, local bool) (d etcdapply.
 			a.options = options
 		}
 		if local {
-			d, err = a.resolver.ResolveWithReads(req)
+			d, err = a.resolver.ResolveWithReads(req, liveState{a}.checkRevision)
 		} else {
 			d, err = a.resolver.Resolve(req)
 		}
@@ -273,7 +273,7 @@ func (a *applier) write() {
 	a.batch, a.waiting, a.batchBytes = nil, nil, 0
 }
 
-// liveState implements etcdapply.LiveState. The methods that depend on keys first write the batch.
+// liveState implements etcdapply.State. The methods that depend on keys first write the batch.
 type liveState struct{ a *applier }
 
 func (s liveState) Auth() *auth.State { return s.a.store.Auth() }
@@ -287,7 +287,7 @@ func (s liveState) AttachedKeys(lease int64) []string {
 	return s.a.store.AttachedKeys(lease)
 }
 
-func (s liveState) CheckRevision(revision int64) error {
+func (s liveState) checkRevision(revision int64) error {
 	s.a.write()
 	switch {
 	case revision > s.a.store.Revision():

@@ -61,18 +61,10 @@ func newFixture(t *testing.T) *fixture {
 			return nil
 		},
 	})
-	s.Observe(observer{f})
+	s.ObserveSizes(func(r mvcc.Resize) { f.Resized(r) }) // a restart replaces the guard
 	f.Open()
 	return f
 }
-
-// observer passes the changes of the store to the fixture's current guard.
-type observer struct{ f *fixture }
-
-func (observer) Recording() bool                   { return false }
-func (observer) Applied(int64, []mvcc.Event, bool) {}
-func (observer) Installed(int64)                   {}
-func (o observer) Resized(r mvcc.Resize)           { o.f.Resized(r) }
 
 // tick runs the periodic tasks.
 func (f *fixture) tick() {

@@ -56,7 +56,7 @@ func (g *Guard) whenReady(task supervisor.Task) supervisor.Task {
 	}
 }
 
-// Resized records an applied put or delete; see store.SizeObserver.
+// Resized records an applied put or delete; see member.SizeObserver.
 func (g *Guard) Resized(r mvcc.Resize) {
 	g.discover(prefixOf(r.Key, func(string) bool { return kubeobject.IsCore(r.Value) }))
 	known := *g.prefixes.Load()

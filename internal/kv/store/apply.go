@@ -108,9 +108,7 @@ func (s *Store) applyBatch(g *generation, call *applyCall) error {
 	a.commandSource = call.commandSource
 	a.responseBudget = call.responseBudget
 	a.quotas.trackUsage(keys)
-	if o, ok := s.observer.(SizeObserver); ok {
-		keys.Resized = o.Resized
-	}
+	keys.Resized = s.sizeObserver
 	s.reportCompactions(g, keys)
 	if recording {
 		s.recordChanges(keys, commands)
@@ -151,7 +149,7 @@ func (s *Store) applyBatch(g *generation, call *applyCall) error {
 // recordChanges makes keys record its changes for the observer. commands is their expected number.
 func (s *Store) recordChanges(keys *mvcc.Writer, commands int) {
 	keys.Record(commands)
-	if o, ok := s.observer.(PreviousObserver); ok && o.RecordingPrevious() {
+	if s.observer.RecordingPrevious() {
 		keys.RecordPrevious()
 	}
 }

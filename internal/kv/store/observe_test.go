@@ -22,6 +22,8 @@ type recorder struct {
 	disabled  bool
 }
 
+func (r *recorder) RecordingPrevious() bool { return false }
+
 func (r *recorder) Recording() bool { return !r.disabled }
 
 func (r *recorder) Applied(revision int64, events []mvcc.Event, recorded bool) {

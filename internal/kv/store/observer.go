@@ -10,6 +10,8 @@ import (
 type Observer interface {
 	// Recording reports whether the next batch should record events.
 	Recording() bool
+	// RecordingPrevious reports whether those events should have mvcc.Event.Previous.
+	RecordingPrevious() bool
 	// Applied is called when the store has reached revision. events holds the changes since the
 	// previous call. If Recording returned false, events is empty and recorded is false. One Apply
 	// call may cause several calls.
@@ -18,20 +20,12 @@ type Observer interface {
 	Installed(revision int64)
 }
 
-// PreviousObserver is an optional interface of an Observer.
-type PreviousObserver interface {
-	// RecordingPrevious reports whether the next events should have mvcc.Event.Previous.
-	RecordingPrevious() bool
-}
-
-// SizeObserver is an optional interface of an Observer.
-type SizeObserver interface {
-	// Resized is called for each put and delete, before its batch is committed.
-	Resized(mvcc.Resize)
-}
-
 // Observe registers the observer. Call it once, before the first Apply.
 func (s *Store) Observe(o Observer) { s.observer = o }
+
+// ObserveSizes registers, before the first Apply, a function that is called for each put and
+// delete before its batch is committed. It must not block or call the Store.
+func (s *Store) ObserveSizes(resized func(mvcc.Resize)) { s.sizeObserver = resized }
 
 // ObserveLeases registers the observer of granted and revoked leases, before the first Apply. It is
 // called during Apply, before the changes become visible to readers.

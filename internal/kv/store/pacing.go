@@ -82,6 +82,9 @@ type pacedFS struct {
 	sleep func(time.Duration)
 }
 
+// Unwrap implements vfs.FS.
+func (fs *pacedFS) Unwrap() vfs.FS { return fs.FS }
+
 // Create implements vfs.FS.
 func (fs *pacedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := fs.FS.Create(name, category)

@@ -18,6 +18,9 @@ type readOnlyFS struct{ vfs.FS }
 
 var errReadOnly = fmt.Errorf("directory was opened read-only: %w", fs.ErrPermission)
 
+// Unwrap implements vfs.FS.
+func (r readOnlyFS) Unwrap() vfs.FS { return r.FS }
+
 // Lock does nothing. The user of a readOnlyFS must exclude writers itself.
 func (readOnlyFS) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }
 

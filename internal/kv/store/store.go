@@ -3,6 +3,7 @@ package store
 import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/lease"
+	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -26,6 +27,7 @@ type Store struct {
 	observer           Observer
 	compactionObserver func(keep func() *Discarded)
 	leaseObserver      lease.Observer
+	sizeObserver func(mvcc.Resize)
 	memberObserver     func(MemberTable)
 	tokens             Tokens
 	// reader and decoded are used only by the apply goroutine, and reuse their memory.

@@ -149,7 +149,7 @@ func (h *Hub) Recording() bool {
 	return len(h.streams) > 0
 }
 
-// RecordingPrevious implements store.PreviousObserver.
+// RecordingPrevious implements store.Observer.
 func (h *Hub) RecordingPrevious() bool { return h.prevWatchers.Load() > 0 }
 
 // Applied implements store.Observer.

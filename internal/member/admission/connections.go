@@ -1,13 +1,13 @@
 package admission
 
 import (
-	"errors"
 	"math"
 	"net"
 	"sync"
 	"sync/atomic"
 
 	"github.com/kvorum/kvorum/internal/util/fdlimit"
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // Unrouted is the Principal.Cluster of a connection to a logical cluster's port until Assign.
@@ -43,9 +43,10 @@ func (l *listener) Accept() (net.Conn, error) {
 func (c *Controller) Assign(conn net.Conn, cluster uint64) (_ net.Conn, ok bool) {
 	who := HostAt(conn.RemoteAddr().String())
 	who.Cluster = cluster
-	counted, socket := unwrap(conn)
-	if counted == nil {
-		counted = &countedConn{Conn: conn, pool: c.connections}
+	socket := netutil.Socket(conn)
+	counted, isCounted := netutil.Find[*countedConn](conn)
+	if !isCounted {
+		counted = &countedConn{Wrapper: netutil.Wrapper{Conn: conn}, pool: c.connections}
 		conn = counted
 	}
 	counted.mu.Lock()
@@ -95,23 +96,9 @@ func (c *Controller) hasDescriptor(socket net.Conn, who Principal) bool {
 	return false
 }
 
-// unwrap returns the countedConn below conn, if there is one, and the innermost connection.
-func unwrap(conn net.Conn) (counted *countedConn, socket net.Conn) {
-	for {
-		if c, ok := conn.(*countedConn); ok {
-			counted = c
-		}
-		outer, ok := conn.(interface{ NetConn() net.Conn })
-		if !ok {
-			return counted, conn
-		}
-		conn = outer.NetConn()
-	}
-}
-
 // countedConn holds a slot until it is closed.
 type countedConn struct {
-	net.Conn
+	netutil.Wrapper
 	pool *Pool
 
 	mu              sync.Mutex
@@ -134,14 +121,3 @@ func (c *countedConn) Close() error {
 	c.mu.Unlock()
 	return c.Conn.Close()
 }
-
-// CloseWrite shuts down the writing side, if the underlying connection supports that.
-func (c *countedConn) CloseWrite() error {
-	if inner, ok := c.Conn.(interface{ CloseWrite() error }); ok {
-		return inner.CloseWrite()
-	}
-	return errors.ErrUnsupported
-}
-
-// NetConn returns the underlying connection.
-func (c *countedConn) NetConn() net.Conn { return c.Conn }

@@ -176,6 +176,9 @@ func (s *emittingState) Begin(at group.Index, term group.Term, from io.Reader) e
 // Recording implements store.Observer.
 func (s *emittingState) Recording() bool { return true }
 
+// RecordingPrevious implements store.Observer.
+func (s *emittingState) RecordingPrevious() bool { return false }
+
 // Applied implements store.Observer.
 func (s *emittingState) Applied(_ int64, events []mvcc.Event, _ bool) {
 	s.events = append(s.events, events...)

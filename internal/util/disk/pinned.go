@@ -39,10 +39,12 @@ func IsPlain(fs vfs.FS) bool {
 }
 
 // CheckPinned returns an error that wraps ErrReplaced if a directory of a result of Pin has been
-// replaced.
+// replaced. fs may be a wrapper of that result.
 func CheckPinned(fs vfs.FS) error {
-	if pinned, ok := fs.(*pinnedFS); ok {
-		return pinned.check()
+	for ; fs != nil; fs = fs.Unwrap() {
+		if pinned, ok := fs.(*pinnedFS); ok {
+			return pinned.check()
+		}
 	}
 	return nil
 }

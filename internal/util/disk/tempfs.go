@@ -36,6 +36,9 @@ func NewTempFS() vfs.FS {
 	return &tempFS{FS: vfs.NewMem(), files: make(map[string]*content)}
 }
 
+// Unwrap returns nil, because the MemFS has only the names of the files.
+func (*tempFS) Unwrap() vfs.FS { return nil }
+
 func newContent() (*content, error) {
 	f, err := os.CreateTemp("", "kvorum-")
 	if err != nil {

@@ -6,7 +6,7 @@ import "net"
 // TCP connection is closed, even by the exit of the process. Unsent data is then discarded. It does
 // nothing for a Unix socket, which has no such signal.
 func ResetOnClose(conn net.Conn, resets bool) {
-	tcp, ok := socketOf(conn).(*net.TCPConn)
+	tcp, ok := Socket(conn).(*net.TCPConn)
 	if !ok {
 		return
 	}
@@ -21,17 +21,6 @@ func ResetOnClose(conn net.Conn, resets bool) {
 func Reset(conn net.Conn) {
 	ResetOnClose(conn, true)
 	// The socket is closed first, because TLS would announce a regular end.
-	_ = socketOf(conn).Close()
+	_ = Socket(conn).Close()
 	_ = conn.Close()
-}
-
-// socketOf returns the connection below all wrappers, such as TLS.
-func socketOf(conn net.Conn) net.Conn {
-	for {
-		outer, ok := conn.(interface{ NetConn() net.Conn })
-		if !ok {
-			return conn
-		}
-		conn = outer.NetConn()
-	}
 }

@@ -2,8 +2,9 @@ package tlsconfig
 
 import (
 	"crypto/tls"
-	"errors"
 	"net"
+
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // Listener returns a listener whose connections are closed once the client's certificate is
@@ -25,13 +26,13 @@ func (l trackingListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &trackedConn{Conn: conn, lists: l.lists}, nil
+	return &trackedConn{Wrapper: netutil.Wrapper{Conn: conn}, lists: l.lists}, nil
 }
 
 // TrackDialed takes an outgoing connection after its handshake. The connection that it returns is
 // closed once the server's certificate is revoked.
 func (s *SharedLists) TrackDialed(conn net.Conn, state tls.ConnectionState) net.Conn {
-	tracked := &trackedConn{Conn: conn, lists: s}
+	tracked := &trackedConn{Wrapper: netutil.Wrapper{Conn: conn}, lists: s}
 	if s.admit(tracked, state) != nil { // revoked since the handshake
 		_ = tracked.Close()
 	}
@@ -63,23 +64,9 @@ func (s *SharedLists) closeAll(revoked []*trackedConn) {
 
 // trackedConn is a connection that is in SharedLists.conns from its handshake until it is closed.
 type trackedConn struct {
-	net.Conn
+	netutil.Wrapper
 	lists  *SharedLists
 	closed bool // guarded by lists.mu
-}
-
-// trackedConnOf returns the trackedConn below the wrappers of conn, or nil.
-func trackedConnOf(conn net.Conn) *trackedConn {
-	for {
-		switch c := conn.(type) {
-		case *trackedConn:
-			return c
-		case interface{ NetConn() net.Conn }:
-			conn = c.NetConn()
-		default:
-			return nil
-		}
-	}
 }
 
 func (c *trackedConn) Close() error {
@@ -89,14 +76,3 @@ func (c *trackedConn) Close() error {
 	c.lists.mu.Unlock()
 	return c.Conn.Close()
 }
-
-// CloseWrite shuts down the writing side, if the underlying connection supports that.
-func (c *trackedConn) CloseWrite() error {
-	if inner, ok := c.Conn.(interface{ CloseWrite() error }); ok {
-		return inner.CloseWrite()
-	}
-	return errors.ErrUnsupported
-}
-
-// NetConn returns the underlying connection.
-func (c *trackedConn) NetConn() net.Conn { return c.Conn }

@@ -9,6 +9,8 @@ import (
 	"net"
 	"slices"
 	"strings"
+
+	"github.com/kvorum/kvorum/internal/util/netutil"
 )
 
 // errNotAllowed has etcd's text for a valid certificate that is not on the allow list.
@@ -53,7 +55,8 @@ func (v *verifier) verify(ctx context.Context, state tls.ConnectionState, client
 	}
 	if shared := v.options.Shared; shared != nil {
 		_ = shared.Reload() // a health finding reports the error
-		if err := shared.admit(trackedConnOf(client), state); err != nil {
+		tracked, _ := netutil.Find[*trackedConn](client)
+		if err := shared.admit(tracked, state); err != nil {
 			return err
 		}
 	}

@@ -34,7 +34,8 @@ const (
 )
 
 // encryptedStore is a store that encrypts objects, but not their names, with age. It also reads the
-// unencrypted objects that were written before encryption was turned on.
+// unencrypted objects that were written before encryption was turned on. It is no archive.Comparer,
+// because only a decrypted object can be compared with its data.
 type encryptedStore struct {
 	archive.Store
 	identities   []age.Identity  // all keys
@@ -46,6 +47,8 @@ type encryptedStore struct {
 	// plainRuns has the directories of runs that were written before encryption was turned on.
 	plainRuns sync.Map
 }
+
+var _ archive.Encrypter = (*encryptedStore)(nil)
 
 // UnencryptedReads returns how many unencrypted objects with data were read. Anyone who can replace
 // the store's objects can forge them.

@@ -29,13 +29,6 @@ type State interface {
 	Compacted() bool
 }
 
-// LiveState is a State that ResolveWithReads can use.
-type LiveState interface {
-	State
-	// CheckRevision returns the error of a read at a positive revision.
-	CheckRevision(revision int64) error
-}
-
 // Options describe the etcd that wrote the log.
 type Options struct {
 	// ClusterVersion is etcd's cluster version, such as "3.5.0", or "" if it is unknown.
@@ -87,17 +80,22 @@ type Decision struct {
 
 // Resolve decides a request. It does not modify req.
 func (r *Resolver) Resolve(req *pb.InternalRaftRequest) (Decision, error) {
-	return r.resolve(req, false)
+	return r.resolve(req, nil)
 }
 
 // ResolveWithReads is like Resolve, for a request whose response a client is waiting for. The
-// command for a transaction keeps all reads, and has the same effect as the one from Resolve. The
-// Resolver's state must be a LiveState.
-func (r *Resolver) ResolveWithReads(req *pb.InternalRaftRequest) (Decision, error) {
-	return r.resolve(req, true)
+// command for a transaction keeps all reads, and has the same effect as the one from Resolve.
+// checkRevision returns the error of a read at a positive revision.
+func (r *Resolver) ResolveWithReads(
+	req *pb.InternalRaftRequest, checkRevision func(int64) error,
+) (Decision, error) {
+	return r.resolve(req, checkRevision)
 }
 
-func (r *Resolver) resolve(req *pb.InternalRaftRequest, withReads bool) (Decision, error) {
+func (r *Resolver) resolve(
+	req *pb.InternalRaftRequest, checkRevision func(int64) error,
+) (Decision, error) {
+	withReads := checkRevision != nil
 	var d Decision
 	if login := req.Authenticate; login != nil && r.opts.Logins {
 		var err error
@@ -138,7 +136,7 @@ func (r *Resolver) resolve(req *pb.InternalRaftRequest, withReads bool) (Decisio
 		}
 	}
 	if withReads && req.Txn != nil && accepted != req {
-		accepted = accepts.withHarmlessReads(req, &d)
+		accepted = accepts.withHarmlessReads(req, checkRevision, &d)
 	}
 	var err error
 	d.Command, err = r.encode(accepted, withReads)

@@ -43,7 +43,7 @@ func (s *server) reason(req *pb.InternalRaftRequest) error {
 // the other members. A read that would fail must not keep this member from applying what they
 // apply, so it is replaced by one that succeeds, and recorded in d.
 func (s *server) withHarmlessReads(
-	req *pb.InternalRaftRequest, d *Decision,
+	req *pb.InternalRaftRequest, checkRevision func(int64) error, d *Decision,
 ) *pb.InternalRaftRequest {
 	req = proto.CloneOf(req)
 	c := s.callerOf(req)
@@ -57,7 +57,7 @@ func (s *server) withHarmlessReads(
 			case read.Revision < -1, read.Revision == -1 && s.state.Compacted():
 				err = store.ErrCompacted
 			case read.Revision > 0:
-				err = s.state.(LiveState).CheckRevision(read.Revision)
+				err = checkRevision(read.Revision)
 			}
 			if err != nil {
 				d.FailedRead[branch] = err
