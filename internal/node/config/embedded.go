@@ -2,8 +2,6 @@ package config
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/util/disk"
@@ -17,7 +15,7 @@ func Embedded(dataDir string, arguments []string) (*node.Config, []Notice, error
 		return nil, nil, err
 	}
 	for i := range table {
-		if flag := &table[i]; f.Given(flag.Name) && !flag.appliesToEmbedded() {
+		if flag := &table[i]; f.Given(flag.Name) && !flag.has(embeddable) {
 			return nil, nil, fmt.Errorf("--%s does not apply to an embedded member: remove it, "+
 				"and set the field of Config if there is one", flag.Name)
 		}
@@ -46,22 +44,3 @@ func Embedded(dataDir string, arguments []string) (*node.Config, []Notice, error
 
 // IsStdout reports whether a value of --audit-log names standard output.
 func IsStdout(path string) bool { return path == "stdout" || path == "-" || path == "/dev/stdout" }
-
-// appliesToEmbedded reports whether an embedded member accepts the flag. It rejects the flags that
-// affect the whole process, and those that kvorum.Config replaces.
-func (f *Flag) appliesToEmbedded() bool {
-	startsWith := func(prefixes ...string) bool {
-		return slices.ContainsFunc(prefixes, func(p string) bool {
-			return strings.HasPrefix(f.Name, p)
-		})
-	}
-	switch f.Group {
-	case Own:
-		return f.Embeddable
-	case Member, Auth, Features:
-		return !startsWith("name", "data-dir", "listen-", "socket-", "peer-", "memory-mlock",
-			"heartbeat-interval", "election-timeout", "max-request-bytes")
-	}
-	return startsWith("auto-compaction-", "cors", "force-new-cluster", "host-whitelist", "metrics",
-		"strict-reconfig-check", "warning-")
-}

@@ -2,7 +2,6 @@ package config
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -42,14 +41,14 @@ func (s *builder) checkEmpty() error {
 func (s *builder) requiresValue(name string) bool {
 	tls, urls := s.ClientTLS.Options, slices.Concat(s.Clients, s.HTTPClients, s.REST)
 	prefix := ""
-	if strings.HasPrefix(name, "peer-") {
+	if Lookup(name).has(forPeers) {
 		tls, urls = s.PeerTLS.Options, s.Peers
 		prefix = "peer-"
 	}
 	secure := slices.ContainsFunc(urls, netutil.Secure)
 	// A template that renders every flag leaves these empty if the port verifies no certificates.
 	verifies := secure && (tls.TrustedCAFile != "" || !s.flags.declinesCertificates(prefix))
-	switch strings.TrimPrefix(strings.TrimPrefix(name, "peer-"), "client-") {
+	switch name {
 	case "archive", "audit-log", "config-file", "console-read-only", "hold-upgrade",
 		"host-whitelist", "max-leases", "shared-crl-file", "strict-auth", "user-rate-limits",
 		"witness":
@@ -58,11 +57,12 @@ func (s *builder) requiresValue(name string) bool {
 		return s.Server.Archive != nil
 	case "audit-log-reads", "audit-log-on-failure":
 		return s.Server.Audit != nil
-	case "trusted-ca-file", "cert-auth", "client-cert-auth":
+	case "trusted-ca-file", "client-cert-auth", "peer-trusted-ca-file", "peer-client-cert-auth":
 		return verifies && tls.TrustedCAFile == ""
-	case "crl-file":
+	case "client-crl-file", "peer-crl-file":
 		return verifies
-	case "cert-allowed-cn", "cert-allowed-hostname": // these exclude each other
+	case "client-cert-allowed-cn", "client-cert-allowed-hostname",
+		"peer-cert-allowed-cn", "peer-cert-allowed-hostname": // these exclude each other
 		return verifies && len(tls.AllowedCNs)+len(tls.AllowedHostnames) == 0
 	case "data-dir", "initial-snapshot":
 		return !s.started

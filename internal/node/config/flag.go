@@ -56,6 +56,32 @@ var Groups = []Group{
 	Own,
 }
 
+// trait is a set of properties from which the policies for a flag follow. No policy depends on the
+// spelling of a flag's name, so a new flag gets only the traits that its row lists.
+type trait uint16
+
+const (
+	// embeddable allows the flag in kvorum.Config.Flags. It is not for a flag that affects the whole
+	// process, or that a field of kvorum.Config replaces.
+	embeddable trait = 1 << iota
+	uniform          // all members on one machine can use the same value
+	isPath           // the value names a file or a directory; see Config.MapPaths
+	hidden           // like a Secret, the value is omitted from logs and bug reports
+	isListener       // the value has the URLs of listeners
+	forPeers         // a TLS setting of the peer port, not of the client ports
+
+	// protects marks a flag that restricts or records access, or guards against data loss. A member
+	// does not start if it would ignore such a setting; see losesProtection. For most protections,
+	// one value is as safe as another. cumulative and restricts are the exceptions.
+	protects
+	needsTLS   // configures the TLS of a port, without turning it on
+	cumulative // two values were probably both meant to apply
+	restricts  // another value may admit more clients, or keep fewer backups
+
+	anyDuration // a threshold that works with any value
+	oftenShort  // a few milliseconds are a plausible value
+)
+
 // Flag describes one flag of a member.
 type Flag struct {
 	// Name is the flag without its leading dashes. See Variables for the corresponding environment
@@ -83,16 +109,15 @@ type Flag struct {
 	// NoEtcdVariable is set for Kvorum's own flags since 0.3.0. An environment that was written for
 	// an earlier release may use the name with the prefix ETCD_ for another purpose.
 	NoEtcdVariable bool
-	// Embeddable allows one of Kvorum's own flags in kvorum.Config.Flags. It is false for a flag
-	// that affects the whole process, or that a field of kvorum.Config replaces.
-	Embeddable bool
-	// Uniform is the result of FitsAll for one of Kvorum's own flags.
-	Uniform bool
 
+	traits trait
 	// field returns the address of the setting that takes the flag's value; see setFields. It is
 	// nil if the builder has to convert the value, or to combine it with other flags.
 	field func(*node.Config) any
 }
+
+// has reports whether a flag has a trait. f may be nil, as Lookup returns for an unknown name.
+func (f *Flag) has(t trait) bool { return f != nil && f.traits&t != 0 }
 
 // Variables returns the environment variables for the flag in order of precedence: KVORUM_NAME,
 // then ETCD_NAME. NAME is the flag name in uppercase, with underscores for dashes.
@@ -105,17 +130,7 @@ func (f *Flag) Variables() []string {
 }
 
 // FitsAll reports whether all members of a cluster on one machine can use the same value.
-func (f *Flag) FitsAll() bool {
-	switch f.Group {
-	case Security, Program, Unsafe:
-		return false
-	case Clustering:
-		return strings.HasPrefix(f.Name, "auto-") || f.Name == "strict-reconfig-check"
-	case Own:
-		return f.Uniform
-	}
-	return f.Kind != URLs && f.Name != "name" && !strings.HasSuffix(f.Name, "-dir")
-}
+func (f *Flag) FitsAll() bool { return f.has(uniform) }
 
 // nonblockingOutput matches a log output such as nonblock:stderr, and its options.
 var nonblockingOutput = textutil.Regexp(`(^|,)nonblock:(?://)?([^,?]+)[^,]*`)
@@ -133,7 +148,7 @@ func (f *Flag) normalize(text string, d Dialect) string {
 		text = nonblockingOutput().ReplaceAllString(text, "$1$2")
 	}
 	emptyIsDefault := f.Name == "log-level" || f.Name == "log-format" ||
-		f.Name == "auto-compaction-mode" || d == Etcd && strings.HasSuffix(f.Name, "-urls")
+		f.Name == "auto-compaction-mode" || d == Etcd && f.Kind == URLs && f.Name != "cors"
 	if text == "" && emptyIsDefault {
 		return f.Default
 	}

@@ -3,7 +3,6 @@ package config
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -29,12 +28,6 @@ const (
 	maxValidYears = 1000
 )
 
-// thresholdFlags are the durations that work with any value.
-var thresholdFlags = []string{
-	"grpc-keepalive-min-time", "warning-apply-duration", "warning-unary-request-duration",
-	"watch-progress-notify-interval",
-}
-
 // rejectsShortDuration reports whether a duration that is too short to work is an error.
 func (f *Flag) rejectsShortDuration() bool {
 	// The default of --corrupt-check-time would turn the requested check off.
@@ -49,7 +42,7 @@ func (s *settings) fileDuration(f *Flag, text string) (string, error) {
 		return text, nil //nolint:nilerr // Flag.check validates a duration with a unit
 	}
 	least := minBareDuration
-	if strings.HasPrefix(f.Name, "warning-") { // a few milliseconds are plausible here
+	if f.has(oftenShort) {
 		least = time.Millisecond
 	}
 	d := time.Duration(nanoseconds)
@@ -63,7 +56,7 @@ func (s *settings) fileDuration(f *Flag, text string) (string, error) {
 		return "", problem
 	}
 	used := f.Default
-	if slices.Contains(thresholdFlags, f.Name) {
+	if f.has(anyDuration) {
 		used = d.String()
 	}
 	s.warn("the configuration file has an implausibly short duration", "key", f.Name,
@@ -110,7 +103,7 @@ func (c *Config) checkValidity() error {
 // checkInterval handles a duration with a unit that is too short to work. It replaces the value, so
 // it must run within Load.
 func (c *Config) checkInterval(f *Flag) error {
-	if f.Kind != Duration || f.NoEffect != "" || slices.Contains(thresholdFlags, f.Name) {
+	if f.Kind != Duration || f.NoEffect != "" || f.has(anyDuration) {
 		return nil
 	}
 	d := c.Duration(f.Name)

@@ -34,7 +34,7 @@ func (c *Config) MapPaths(translate func(path string) string) {
 func mapPathsOf(name, text string, translate func(path string) string) string {
 	switch {
 	case text == "":
-	case strings.HasSuffix(name, "-file"), strings.HasSuffix(name, "-dir"), name == "archive-key":
+	case Lookup(name).has(isPath):
 		return translate(text)
 	case name == "auth-token", name == "audit-log", name == "log-outputs":
 		items := strings.Split(text, ",")

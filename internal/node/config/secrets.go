@@ -132,12 +132,15 @@ func (c *Config) Redacted() map[string]string {
 
 // redacted returns the value of a flag for a log or a bug report.
 func redacted(name, text string) string {
-	const hidden = "(hidden)"
+	const placeholder = "(hidden)"
 	// With both characters, it is unclear where a password ends and the query begins.
 	ambiguous := strings.Contains(text, "@") && strings.Contains(text, "?")
-	if f := Lookup(name); f != nil && f.Kind == Secret || strings.HasSuffix(name, "-token") ||
-		ambiguous {
-		return hidden
+	isSecret := strings.HasSuffix(name, "-token") // a guess for a name that is no flag
+	if f := Lookup(name); f != nil {
+		isSecret = f.Kind == Secret || f.has(hidden)
 	}
-	return urlSecrets().ReplaceAllString(text, "$1$2"+hidden)
+	if isSecret || ambiguous {
+		return placeholder
+	}
+	return urlSecrets().ReplaceAllString(text, "$1$2"+placeholder)
 }

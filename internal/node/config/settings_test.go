@@ -132,8 +132,8 @@ func TestServerSettingsAreEmbeddable(t *testing.T) {
 		if f.Group != Own || after == nil || slices.Contains(replacedByConfig, f.Name) {
 			continue
 		}
-		if !f.Embeddable && !reflect.DeepEqual(before.Server.Tuning, after.Server.Tuning) {
-			t.Errorf("--%s changes server.Tuning, but its row lacks Embeddable", f.Name)
+		if !f.has(embeddable) && !reflect.DeepEqual(before.Server.Tuning, after.Server.Tuning) {
+			t.Errorf("--%s changes server.Tuning, but its row lacks embeddable", f.Name)
 		}
 	}
 }

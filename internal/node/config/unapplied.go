@@ -36,38 +36,6 @@ var securityWord = textutil.Regexp(`(^|[-_.])(allowed|audit|auth|authentication|
 // looseningWord matches a part of a name that turns a check off.
 var looseningWord = textutil.Regexp(`(^|[-_.])(insecure|skip)([-_.]|$)`)
 
-// otherProtections are the protections that neither their group nor securityWord identifies.
-var otherProtections = []string{
-	"archive", "archive-all-days", "archive-daily-days", "archive-key", "archive-weekly-days",
-	"autopilot-marker", "config-file", "console-read-only", "hold-upgrade", "max-leases",
-	"user-rate-limits", "witness",
-}
-
-// neutralFlag matches the flags of the group Security that restrict no client.
-var neutralFlag = textutil.Regexp(`client-(cert|key)-file$|^tls-max-version$|-validity$`)
-
-// isProtection reports whether a flag restricts or records access, or guards against data loss.
-func (f *Flag) isProtection() bool {
-	if f.Group == Security {
-		return !neutralFlag().MatchString(f.Name)
-	}
-	return f.Group == Auth || slices.Contains(otherProtections, f.Name) ||
-		(f.Group == Own && securityWord().MatchString(f.Name))
-}
-
-// tlsSettingFlag matches the flags that configure the TLS of a port, without turning it on.
-var tlsSettingFlag = textutil.Regexp(
-	`^(peer-)?(cert-file|key-file|auto-tls|trusted-ca-file)$|^(cipher-suites|tls-min-version)$`)
-
-// For most protections, one value is as safe as another. These patterns match the exceptions.
-var (
-	// With a cumulative flag, two values were probably both meant to apply.
-	cumulativeFlag = textutil.Regexp(`-crl-file$|^audit-log-reads$`)
-	// With a restricting flag, the value in use may admit more clients, or keep fewer backups.
-	restrictingFlag = textutil.Regexp(
-		`trusted-ca-file$|-allowed-|-days$|^(cipher-suites|cors|host-whitelist|user-rate-limits)$`)
-)
-
 // checkUnapplied returns an error if the member ignores a setting that matters.
 func (s *builder) checkUnapplied(matters func(unappliedSetting) bool) error {
 	var problems []string
@@ -92,13 +60,13 @@ func (c *Config) losesProtection(u unappliedSetting) bool {
 	}
 	used := c.Text(f.Name)
 	switch {
-	case f.Kind == URLs && strings.HasPrefix(f.Name, "listen-"):
+	case f.has(isListener):
 		// An unset flag selects no listener, or one that only this machine can reach.
 		return strings.Contains(u.text, "https://") && c.Given(f.Name) &&
 			strings.Contains(used, "http://") && !strings.Contains(used, "https://")
-	case !f.isProtection(), u.text == "":
+	case !f.has(protects), u.text == "":
 		return false
-	case tlsSettingFlag().MatchString(f.Name) && !c.requestsTLS(f):
+	case f.has(needsTLS) && !c.requestsTLS(f):
 		// Clients of etcd have variables such as ETCD_CA_FILE, and may share the environment.
 		return false
 	case f.Name == "bcrypt-cost", f.Name == "auth-token-ttl":
@@ -113,8 +81,7 @@ func (c *Config) losesProtection(u unappliedSetting) bool {
 	case used == "", used == f.Default:
 		return true
 	}
-	return cumulativeFlag().MatchString(f.Name) ||
-		(restrictingFlag().MatchString(f.Name) && !u.replaced)
+	return f.has(cumulative) || (f.has(restricts) && !u.replaced)
 }
 
 // requestsTLS reports whether a port that f configures has a URL with TLS, even an ignored one.
@@ -125,7 +92,7 @@ func (c *Config) requestsTLS(f *Flag) bool {
 	peers := []string{"listen-peer-urls", "initial-cluster"}
 	flags := []string{"join"} // a member that joins verifies the others with both CAs
 	switch {
-	case strings.HasPrefix(f.Name, "peer-"):
+	case f.has(forPeers):
 		flags = append(flags, peers...)
 	case f.Name == "cipher-suites", f.Name == "tls-min-version":
 		flags = slices.Concat(flags, clients, peers)
@@ -227,7 +194,7 @@ func relatedProtection(name string) (related *Flag) {
 	isMissing := func(word string) bool { return !strings.Contains(name, word) }
 	for i := range table {
 		f := &table[i]
-		matches := f.Group == Own && f.isProtection() &&
+		matches := f.Group == Own && f.has(protects) &&
 			!slices.ContainsFunc(strings.Split(f.Name, "-"), isMissing)
 		if matches && (related == nil || len(f.Name) > len(related.Name)) {
 			related = f
@@ -257,7 +224,7 @@ func (c *Config) UnappliedSecurity() (all []string) {
 		return nil
 	}
 	for _, name := range keysOf(c.values) {
-		if Lookup(name).isProtection() && next.Text(name) != c.Text(name) && c.Path != "" {
+		if Lookup(name).has(protects) && next.Text(name) != c.Text(name) && c.Path != "" {
 			all = append(all, "the change of "+name+" in "+c.Path+" requires a restart")
 		}
 	}
