@@ -90,6 +90,14 @@ func (e joiner) withInitialSnapshot(
 		return member
 	}
 	start, err := e.findInitialState(ctx, cluster)
+	if err != nil {
+		// The error matters only if the member has no database yet.
+		failure := fmt.Errorf("--initial-snapshot %s: %w", path, err)
+		member.CreateDatabase = func(string, group.Position, []store.Member) error {
+			return failure
+		}
+		return member
+	}
 	// Before the first election, a peer that lacks the file must stop; see package handshake.
 	if cluster != nil && cluster.IsUsed() && start.revision == emptyRevision {
 		member.Logger.Warn("ignoring --initial-snapshot, because the cluster is already running "+
@@ -98,9 +106,6 @@ func (e joiner) withInitialSnapshot(
 	}
 	member.CreateDatabase = func(dir string, pos group.Position, members []store.Member) error {
 		member.Logger.Info("restoring a snapshot for the new cluster", "file", path)
-		if err != nil {
-			return fmt.Errorf("--initial-snapshot %s: %w", path, err)
-		}
 		job := restore.Job{
 			Plan: restore.NewPlan(), Revisions: restore.Revisions{Start: start.revision},
 			Source: &migration.SnapshotFile{FS: member.FS, Path: path},

@@ -1,7 +1,6 @@
 package etcdhttp
 
 import (
-	"bytes"
 	"encoding/base64"
 	"slices"
 	"strconv"
@@ -9,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/wire"
 )
 
@@ -32,7 +32,7 @@ func rangeStart(h *pb.ResponseHeader) ([]byte, error) {
 	return slices.Concat([]byte(`{"header":`), header, []byte(`,"kvs":[`)), err
 }
 
-// appendPairs appends pairs with commas between them, and leaves space for appendRangeEnd.
+// appendPairs continues the array of pairs, and leaves space for appendRangeEnd.
 func appendPairs(out []byte, kvs []*mvccpb.KeyValue) []byte {
 	size := pairJSONBytes
 	for _, kv := range kvs {
@@ -40,42 +40,42 @@ func appendPairs(out []byte, kvs []*mvccpb.KeyValue) []byte {
 	}
 	out = wire.Grow(out, size)
 	for _, kv := range kvs {
-		out = append(out, '{')
+		out = append(textutil.AppendJSONComma(out), '{')
 		out = appendBytesField(out, `"key":"`, kv.Key)
 		out = appendNumberField(out, `"create_revision":"`, kv.CreateRevision)
 		out = appendNumberField(out, `"mod_revision":"`, kv.ModRevision)
 		out = appendNumberField(out, `"version":"`, kv.Version)
 		out = appendBytesField(out, `"value":"`, kv.Value)
 		out = appendNumberField(out, `"lease":"`, kv.Lease)
-		out = append(withoutLastComma(out), "},"...)
+		out = append(out, '}')
 	}
-	return withoutLastComma(out)
+	return out
 }
 
 // appendRangeEnd appends what follows the last pair.
 func appendRangeEnd(out []byte, resp *pb.RangeResponse) []byte {
-	out = append(out, "],"...)
+	out = append(out, ']')
 	if resp.More {
-		out = append(out, `"more":true,`...)
+		out = append(out, `,"more":true`...)
 	}
 	out = appendNumberField(out, `"count":"`, resp.Count)
-	return append(withoutLastComma(out), '}')
+	return append(out, '}')
 }
 
-// appendBytesField appends a field and a comma, unless the value is empty.
+// appendBytesField appends a field, unless the value is empty.
 func appendBytesField(out []byte, start string, value []byte) []byte {
 	if len(value) == 0 {
 		return out
 	}
-	return append(base64.StdEncoding.AppendEncode(append(out, start...), value), `",`...)
+	out = append(textutil.AppendJSONComma(out), start...)
+	return append(base64.StdEncoding.AppendEncode(out, value), '"')
 }
 
-// appendNumberField appends a field and a comma, unless the value is zero.
+// appendNumberField appends a field, unless the value is zero.
 func appendNumberField(out []byte, start string, value int64) []byte {
 	if value == 0 {
 		return out
 	}
-	return append(strconv.AppendInt(append(out, start...), value, 10), `",`...)
+	out = append(textutil.AppendJSONComma(out), start...)
+	return append(strconv.AppendInt(out, value, 10), '"')
 }
-
-func withoutLastComma(out []byte) []byte { return bytes.TrimSuffix(out, []byte(",")) }

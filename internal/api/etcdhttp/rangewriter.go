@@ -112,7 +112,7 @@ func (w *rangeWriter) write(
 		w.memory = budget.FromContext(ctx).AdoptStream()
 	}
 	if w.hasBegun() {
-		w.buffer = append(w.buffer[:0], ',')
+		w.buffer = w.buffer[:0]
 	} else if err := w.begin(stream, part.Header); err != nil {
 		return err
 	}

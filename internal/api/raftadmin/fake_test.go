@@ -119,7 +119,7 @@ func (m *fakeMember) ApplyLog(ctx context.Context, data []byte) (group.Index, er
 	return 11, m.act(ctx)
 }
 func (m *fakeMember) HasNewID(context.Context, Row) bool { return false }
-func (m *fakeMember) Status(err error) error { return etcd.Status(err) }
+func (m *fakeMember) Status(err error) error             { return etcd.Status(err) }
 
 // Change applies a change and increments the configuration index. A new member's ID is 0x100 plus
 // its position.

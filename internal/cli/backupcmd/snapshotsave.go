@@ -323,9 +323,10 @@ func (s *snapshotSaver) saveRoot(ctx context.Context, path string) ([]savedSnaps
 }
 
 // saveAll saves all stores. It keeps the directory if only logical clusters fail.
-func (s *snapshotSaver) saveAll(ctx context.Context, dir string) (all []savedSnapshot, err error) {
+func (s *snapshotSaver) saveAll(ctx context.Context, dir string) ([]savedSnapshot, error) {
+	var all []savedSnapshot
 	var failures error
-	err = snapshotfile.CreateSet(dir, func(temp string) error {
+	err := snapshotfile.CreateSet(dir, func(temp string) (err error) {
 		if all, err = s.saveRoot(ctx, snapshotfile.RootFile(temp)); err != nil {
 			return err
 		}

@@ -2,6 +2,8 @@ package kvtext
 
 import (
 	"bytes"
+	"encoding/json"
+	"fmt"
 	"io"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -59,8 +61,9 @@ func (l *textList) End(*pb.RangeResponse) error { return nil }
 // If it is nil, because it is not known yet, its fields follow the pairs.
 func NewJSONList(out io.Writer, totals *pb.RangeResponse, keysOnly bool) List {
 	l := &jsonList{out: out, keysOnly: keysOnly, hasTotals: totals != nil}
+	l.text.WriteByte('{')
 	if l.hasTotals {
-		l.appendUnclosed(GetJSON(totals, false))
+		l.writeTotals(totals)
 	}
 	return l
 }
@@ -77,18 +80,23 @@ func (l *jsonList) Add(kvs []*mvccpb.KeyValue) error {
 	if len(kvs) == 0 {
 		return nil
 	}
-	pairs := make([]*keyValue, len(kvs))
-	for i, kv := range kvs {
-		pairs[i] = keyValueOf(kv, !l.keysOnly)
+	if l.hasPairs || l.hasTotals {
+		l.text.WriteByte(',')
 	}
-	if l.hasPairs {
-		l.appendUnclosed(pairs)
-		l.text.Bytes()[0] = ',' // replaces the bracket, so that the array continues
-	} else {
-		l.text.WriteByte(l.beforeField())
-		l.text.WriteString(`"kvs":`)
-		l.appendUnclosed(pairs)
+	if !l.hasPairs {
+		l.text.WriteString(`"kvs":[`)
 		l.hasPairs = true
+	}
+	encoder := json.NewEncoder(&l.text)
+	encoder.SetEscapeHTML(false)
+	for i, kv := range kvs {
+		if i > 0 {
+			l.text.WriteByte(',')
+		}
+		if err := encoder.Encode(keyValueOf(kv, !l.keysOnly)); err != nil {
+			return err
+		}
+		l.text.Truncate(l.text.Len() - len("\n")) // the whole object is one line
 	}
 	_, err := l.text.WriteTo(l.out)
 	return err
@@ -99,25 +107,18 @@ func (l *jsonList) End(totals *pb.RangeResponse) error {
 		l.text.WriteByte(']')
 	}
 	if !l.hasTotals {
-		start := l.text.Len()
-		l.appendUnclosed(GetJSON(totals, false))
-		l.text.Bytes()[start] = l.beforeField()
+		if l.hasPairs {
+			l.text.WriteByte(',')
+		}
+		l.writeTotals(totals)
 	}
 	l.text.WriteString("}\n")
 	_, err := l.text.WriteTo(l.out)
 	return err
 }
 
-// beforeField returns the character that precedes the next field of the object.
-func (l *jsonList) beforeField() byte {
-	if l.hasPairs || l.hasTotals {
-		return ','
-	}
-	return '{'
-}
-
-// appendUnclosed appends an object or an array without its closing bracket.
-func (l *jsonList) appendUnclosed(v any) {
-	_ = terminal.PrintJSON(&l.text, v) // neither these types nor a buffer can fail
-	l.text.Truncate(l.text.Len() - len("}\n"))
+// writeTotals writes the fields of a getResult other than its pairs.
+func (l *jsonList) writeTotals(totals *pb.RangeResponse) {
+	fmt.Fprintf(&l.text, `"revision":%d,"count":%d,"more":%t`,
+		totals.GetHeader().GetRevision(), totals.Count, totals.More)
 }

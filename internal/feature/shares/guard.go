@@ -229,11 +229,13 @@ type objectPut struct {
 	write    write
 }
 
-func (g *Guard) putsOf(req proto.Message) (puts []objectPut, err error) {
+func (g *Guard) putsOf(req proto.Message) ([]objectPut, error) {
+	var puts []objectPut
+	var readErr error // Walk cannot be stopped, so the puts after a failed read are skipped
 	known, quotas := *g.prefixes.Load(), g.Store.Quotas()
 	traffic.Walk(req, nil, func(op, _ any) {
 		put, ok := op.(*pb.PutRequest)
-		if !ok || err != nil {
+		if !ok || readErr != nil {
 			return
 		}
 		key := string(put.Key)
@@ -242,12 +244,12 @@ func (g *Guard) putsOf(req proto.Message) (puts []objectPut, err error) {
 			return
 		}
 		var old mvcc.Footprint
-		old, err = g.footprintOf(key)
+		old, readErr = g.footprintOf(key)
 		w := newWrite(req, put, old)
 		w.isHeartbeat = slices.Contains(heartbeatPaths, r.Path)
 		puts = append(puts, objectPut{key, r, w})
 	})
-	return puts, err
+	return puts, readErr
 }
 
 // hasOwnQuota reports whether a prefix quota replaces the share for a key. A quota of the whole

@@ -227,21 +227,25 @@ func (g *Guard) scanIfDue(ctx context.Context) {
 func (g *Guard) findPrefixes(ctx context.Context) error {
 	obsolete := maps.Clone(*g.prefixes.Load())
 	var checked string // one value decides for a prefix, and the keys are sorted
-	err := g.eachPage(ctx, func(page *mvcc.Listing) (err error) {
+	err := g.eachPage(ctx, func(page *mvcc.Listing) error {
 		for _, c := range page.Children {
+			var readErr error
 			prefix, isCertain := prefixOf(c.Name, func(prefix string) bool {
-				if prefix == checked || err != nil {
+				if prefix == checked || readErr != nil {
 					return false
 				}
 				checked = prefix
 				var found *pb.RangeResponse
-				found, err = g.Store.Range(ctx, &pb.RangeRequest{Key: []byte(c.Name)})
+				found, readErr = g.Store.Range(ctx, &pb.RangeRequest{Key: []byte(c.Name)})
 				return len(found.GetKvs()) > 0 && kubeobject.IsCore(found.Kvs[0].Value)
 			})
+			if readErr != nil {
+				return readErr
+			}
 			g.discover(prefix, isCertain)
 			delete(obsolete, prefix)
 		}
-		return err
+		return nil
 	})
 	if err != nil || len(obsolete) == 0 {
 		return err

@@ -27,7 +27,7 @@ type Store struct {
 	observer           Observer
 	compactionObserver func(keep func() *Discarded)
 	leaseObserver      lease.Observer
-	sizeObserver func(mvcc.Resize)
+	sizeObserver       func(mvcc.Resize)
 	memberObserver     func(MemberTable)
 	tokens             Tokens
 	// reader and decoded are used only by the apply goroutine, and reuse their memory.

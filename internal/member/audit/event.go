@@ -3,11 +3,14 @@ package audit
 import (
 	"encoding/base64"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 	"unicode"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
 const (
@@ -101,30 +104,38 @@ func (e *Event) appendBody(b []byte) []byte {
 		b = appendText(b, d.Name, d.Value)
 	}
 	b = appendNumber(b, "revision", e.Revision)
-	for i, k := range e.Keys {
-		if i == 0 {
-			b = append(b, `,"keys":[`...)
-		}
-		b = appendString(append(b, `{"operation":`...), k.Operation)
-		b = appendText(appendText(b, "key", string(k.Key)), "range_end", string(k.End))
-		b = appendText(b, "lease", k.Lease)
-		b = append(appendNumber(b, "deleted", k.Deleted), "},"...)
-		if i == len(e.Keys)-1 {
-			b[len(b)-1] = ']'
-		}
-	}
+	b = appendKeys(b, e.Keys)
 	b = appendNumber(b, "omitted_keys", int64(e.OmittedKeys))
-	const details = `,"details":`
-	at := len(b) + len(details)
-	b = append(b, details...)
-	for _, d := range e.Details {
+	b = appendDetails(b, e.Details)
+	return append(b, "}\n"...)
+}
+
+func appendKeys(b []byte, keys []Key) []byte {
+	if len(keys) == 0 {
+		return b
+	}
+	b = append(appendName(b, "keys", ""), '[')
+	for _, k := range keys {
+		b = append(textutil.AppendJSONComma(b), '{')
+		b = appendString(appendName(b, "operation", ""), k.Operation)
+		b = appendText(b, "key", string(k.Key))
+		b = appendText(b, "range_end", string(k.End))
+		b = appendText(b, "lease", k.Lease)
+		b = appendNumber(b, "deleted", k.Deleted)
+		b = append(b, '}')
+	}
+	return append(b, ']')
+}
+
+func appendDetails(b []byte, details []Detail) []byte {
+	if !slices.ContainsFunc(details, func(d Detail) bool { return d.Value != "" }) {
+		return b
+	}
+	b = append(appendName(b, "details", ""), '{')
+	for _, d := range details {
 		b = appendText(b, d.Name, d.Value)
 	}
-	if len(b) == at {
-		return append(b[:at-len(details)], "}\n"...)
-	}
-	b[at] = '{' // replaces the comma of the first field
-	return append(b, "}}\n"...)
+	return append(b, '}')
 }
 
 func appendNumber(b []byte, name string, n int64) []byte {
@@ -156,7 +167,10 @@ func appendText(b []byte, name, text string) []byte {
 }
 
 func appendName(b []byte, name, suffix string) []byte {
-	return append(append(append(append(b, `,"`...), name...), suffix...), `":`...)
+	b = append(textutil.AppendJSONComma(b), '"')
+	b = append(b, name...)
+	b = append(b, suffix...)
+	return append(b, `":`...)
 }
 
 // appendString appends a JSON string. Unlike encoding/json, it escapes every character that is not
