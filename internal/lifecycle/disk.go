@@ -96,8 +96,8 @@ func (f Failure) classify() (_ State, reason string) {
 
 // ObserveDisk examines the directory of a stopped member, and changes nothing. logDir is --wal-dir,
 // or empty. The identity is zero if it is missing or unreadable.
-func ObserveDisk(fs vfs.FS, dir, logDir string, last Failure) (Disk, datadir.Identity) {
-	id, err := datadir.Verify(fs, dir, logDir)
+func ObserveDisk(files vfs.FS, dir, logDir string, last Failure) (Disk, datadir.Identity) {
+	id, err := datadir.Verify(files, dir, logDir)
 	if id.Removed {
 		err = member.ErrRemoved
 	}
@@ -113,7 +113,7 @@ func ObserveDisk(fs vfs.FS, dir, logDir string, last Failure) (Disk, datadir.Ide
 	h := &d.Holdings
 	h.Intact = id.Complete && d.State != Damaged
 	id.LogDir = cmp.Or(id.LogDir, logDir)
-	if saved, err := history.ReadStopped(fs, id.LogPath(fs, dir)); err == nil {
+	if saved, err := history.ReadStopped(files, id.LogPath(files, dir)); err == nil {
 		h.History = &saved
 		h.Intact = h.Intact && (saved.HasEntries() || handshake.BeganWithKeys(id))
 	}

@@ -40,17 +40,17 @@ type bundleEvent struct {
 }
 
 // bundleReporter returns the Reporter of monitor.BundleReport.
-func (d *servers) bundleReporter(cfg *Config, member *member.Server) peerrpc.Reporter {
+func (d *servers) bundleReporter(cfg *Config, server *member.Server) peerrpc.Reporter {
 	return func([]byte) (_ any, err error) {
 		part := bundlePart{
 			Name: cfg.Server.Name, Version: buildinfo.Version, Commit: cfg.Program.Commit,
 			Platform:      runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH,
 			Started:       d.diagnostics.Began.UTC(),
-			Configuration: cfg.Flags, Autopilot: member.Monitor.AutopilotView(),
+			Configuration: cfg.Flags, Autopilot: server.Monitor.AutopilotView(),
 			Events: []bundleEvent{},
 		}
 		if !cfg.Server.SharesMachine {
-			part.CPUs, part.Production = runtime.NumCPU(), reviewSettings(cfg, member)
+			part.CPUs, part.Production = runtime.NumCPU(), reviewSettings(cfg, server)
 		}
 		for _, e := range d.diagnostics.Events() {
 			event := bundleEvent{

@@ -16,16 +16,16 @@ type guards struct {
 	removal *etcdhttp.RemovalGate
 }
 
-func newGuards(member *member.Server, joined <-chan struct{}) guards {
-	memory := member.Admission.Budgets
+func newGuards(server *member.Server, joined <-chan struct{}) guards {
+	memory := server.Admission.Budgets
 	return guards{
 		http: etcdhttp.Memory{
 			Bodies: memory.Bodies, Responses: memory.Responses,
-			MaxRequestBytes: member.Local.MaxRequestBytes(),
+			MaxRequestBytes: server.Local.MaxRequestBytes(),
 		},
 		removal: new(etcdhttp.RemovalGate),
 		join: &etcdhttp.JoinGate{
-			Joined: joined, Expected: time.Now().Add(member.Local.RequestTimeout()),
+			Joined: joined, Expected: time.Now().Add(server.Local.RequestTimeout()),
 		},
 	}
 }

@@ -83,39 +83,39 @@ func (e joiner) findInitialState(
 // member that resumes or joins never reads the file, and neither does a late initial member of a
 // cluster that began empty. cluster is nil if no peer is running.
 func (e joiner) withInitialSnapshot(
-	ctx context.Context, member member.Config, cluster *bootstrap.Cluster,
+	ctx context.Context, cfg member.Config, cluster *bootstrap.Cluster,
 ) member.Config {
 	path := e.Entry.Snapshot
-	if path == "" || member.Join != nil {
-		return member
+	if path == "" || cfg.Join != nil {
+		return cfg
 	}
 	start, err := e.findInitialState(ctx, cluster)
 	if err != nil {
 		// The error matters only if the member has no database yet.
 		failure := fmt.Errorf("--initial-snapshot %s: %w", path, err)
-		member.CreateDatabase = func(string, group.Position, []store.Member) error {
+		cfg.CreateDatabase = func(string, group.Position, []store.Member) error {
 			return failure
 		}
-		return member
+		return cfg
 	}
 	// Before the first election, a peer that lacks the file must stop; see package handshake.
 	if cluster != nil && cluster.IsUsed() && start.revision == emptyRevision {
-		member.Logger.Warn("ignoring --initial-snapshot, because the cluster is already running "+
+		cfg.Logger.Warn("ignoring --initial-snapshot, because the cluster is already running "+
 			"and was not restored", "file", path)
-		return member
+		return cfg
 	}
-	member.CreateDatabase = func(dir string, pos group.Position, members []store.Member) error {
-		member.Logger.Info("restoring a snapshot for the new cluster", "file", path)
+	cfg.CreateDatabase = func(dir string, pos group.Position, members []store.Member) error {
+		cfg.Logger.Info("restoring a snapshot for the new cluster", "file", path)
 		job := restore.Job{
 			Plan: restore.NewPlan(), Revisions: restore.Revisions{Start: start.revision},
-			Source: &migration.SnapshotFile{FS: member.FS, Path: path},
+			Source: &migration.SnapshotFile{FS: cfg.FS, Path: path},
 			Review: func(l *restore.Loaded) error {
-				return cmp.Or(checkPlainRestore(ctx, member, l),
+				return cmp.Or(checkPlainRestore(ctx, cfg, l),
 					e.revocationSettings().CheckSnapshot(l.Outside.Revocations))
 			},
 		}
-		job.CompareWithKept(member.FS, member.DataDir)
-		opts := member.RestoreOptions()
+		job.CompareWithKept(cfg.FS, cfg.DataDir)
+		opts := cfg.RestoreOptions()
 		opts.Dir = dir
 		if err := job.CreateDatabase(ctx, opts, pos, members); err != nil {
 			// Without %w, a corrupt or missing snapshot is not mistaken for a damaged member.
@@ -125,23 +125,23 @@ func (e joiner) withInitialSnapshot(
 			return fmt.Errorf("--initial-snapshot %s: %w", path, err)
 		}
 		for _, warning := range job.Plan.Warnings {
-			member.Logger.Warn(warning)
+			cfg.Logger.Warn(warning)
 		}
 		return nil
 	}
-	return member
+	return cfg
 }
 
 // checkPlainRestore rejects the cases in which a restore involves more than one database.
-func checkPlainRestore(ctx context.Context, member member.Config, l *restore.Loaded) error {
+func checkPlainRestore(ctx context.Context, cfg member.Config, l *restore.Loaded) error {
 	const remedy = `: restore it with "kvorum snapshot restore"`
 	if listsClusters(l.Outside.Catalog) {
 		return errors.New("the snapshot lists logical clusters" + remedy)
 	}
-	if member.Archive == nil {
+	if cfg.Archive == nil {
 		return nil
 	}
-	empty, err := archive.IsEmpty(ctx, member.Archive.Store)
+	empty, err := archive.IsEmpty(ctx, cfg.Archive.Store)
 	if err == nil && !empty {
 		return errors.New("--archive has the backup of an earlier cluster" + remedy)
 	}

@@ -84,12 +84,12 @@ func (e joiner) joinClient(at []string) (*client.Client, error) {
 // lifecycle.Replacement.SelfService.
 func (e joiner) claimMembership(
 	ctx context.Context, cluster *bootstrap.Cluster,
-) (member member.Config, _ error) {
+) (serverCfg member.Config, _ error) {
 	own := e.ownURLs()
 	slot, err := bootstrap.FindSlot(cluster, e.Server.Name, own)
 	lost := errors.Is(err, ErrBootstrapped) && e.Entry.AutoJoin
 	if err != nil && !lost {
-		return member, err
+		return serverCfg, err
 	}
 	etcd, err := e.usesEtcdProtocol(ctx, cluster) // checks the preconditions before any change
 	if err == nil && lost {
@@ -102,7 +102,7 @@ func (e joiner) claimMembership(
 		}
 	}
 	if err != nil {
-		return member, err
+		return serverCfg, err
 	}
 	if founder, ok := e.asFounder(cluster, slot.ID); ok && !etcd {
 		return founder, nil
@@ -114,26 +114,26 @@ func (e joiner) claimMembership(
 // --initial-cluster-state existing. It is already a voter, and a voter cannot join without
 // state, so it bootstraps with the cluster's IDs instead, as if it had the original flags.
 func (e joiner) asFounder(cluster *bootstrap.Cluster, id uint64) (_ member.Config, ok bool) {
-	member := e.Server
+	serverCfg := e.Server
 	if !hasInitialMembers(cluster) {
-		return member, false
+		return serverCfg, false
 	}
 	members, ids := make(map[string][]string), make(map[string]uint64)
 	for _, m := range cluster.Members {
 		name := cmp.Or(m.Name, idText(m.ID))
 		if m.ID == id {
-			name = member.Name
+			name = serverCfg.Name
 		}
 		members[name], ids[name] = slices.Sorted(slices.Values(m.PeerURLs)), m.ID
 	}
 	if len(members) != len(cluster.Members) { // duplicate names
-		return member, false
+		return serverCfg, false
 	}
-	member.InitialCluster, member.InitialIDs, member.ClusterID = members, ids, cluster.ID
-	member.NamesUnknown = slices.ContainsFunc(cluster.Members, func(m bootstrap.Member) bool {
+	serverCfg.InitialCluster, serverCfg.InitialIDs, serverCfg.ClusterID = members, ids, cluster.ID
+	serverCfg.NamesUnknown = slices.ContainsFunc(cluster.Members, func(m bootstrap.Member) bool {
 		return m.Name == ""
 	})
-	return member, true
+	return serverCfg, true
 }
 
 // hasInitialMembers reports whether the cluster has exactly the members with which it was
@@ -212,11 +212,11 @@ func (e joiner) addSelf(
 func checkRelease(ctx context.Context, conn *client.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, joinRequestTimeout)
 	defer cancel()
-	status, err := conn.Status(ctx)
+	response, err := conn.Status(ctx)
 	if err != nil {
 		return nil //nolint:nilerr // MemberAdd reports the same cause, with a remedy
 	}
-	if release := memberspb.VersionOf(status); handshake.IsOutdated(release) {
+	if release := memberspb.VersionOf(response); handshake.IsOutdated(release) {
 		return &usage.Error{Err: handshake.OutdatedError(release)}
 	}
 	return nil

@@ -77,9 +77,9 @@ func probeProtocol(
 	defer cancel()
 	var etcd, native atomic.Bool
 	errs := make([]error, len(urls))
-	var wait sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, url := range urls {
-		wait.Go(func() {
+		wg.Go(func() {
 			switch v, err := client.Version(ctx, url); {
 			case err != nil:
 				errs[i] = err
@@ -93,7 +93,7 @@ func probeProtocol(
 			}
 		})
 	}
-	wait.Wait()
+	wg.Wait()
 	if native.Load() || etcd.Load() {
 		return !native.Load(), nil
 	}

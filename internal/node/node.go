@@ -118,7 +118,7 @@ func start(
 	history := startLoadProgress(listeners, cfg.Server.Logger)
 	cfg.Server.Store.OnLoadProgress = history.callback(ctx)
 	cfg.Server.DecideCorrupt = decideCorrupt(cfg.Server.Logger)
-	member, archiver, err := openMember(&cfg, features)
+	server, archiver, err := openMember(&cfg, features)
 	history.end()
 	if err != nil {
 		listeners.close()
@@ -127,27 +127,27 @@ func start(
 		}
 		return nil, cfg.withAdvice(openError(cfg.Server.DataDir, err))
 	}
-	if err := cfg.writeMarker(member.Local.ClusterID()); err != nil {
+	if err := cfg.writeMarker(server.Local.ClusterID()); err != nil {
 		listeners.close()
-		return nil, errors.Join(err, member.Close())
+		return nil, errors.Join(err, server.Close())
 	}
 	n := &Node{
-		cfg: cfg, member: member, backup: archiver, machine: machine, ready: make(chan struct{}),
+		cfg: cfg, member: server, backup: archiver, machine: machine, ready: make(chan struct{}),
 		done: make(chan struct{}), redirected: make(chan time.Duration, 1),
 	}
-	machine.Attach(member, archiver)
+	machine.Attach(server, archiver)
 	if listeners.peerGate != nil {
-		listeners.peerGate.member.Store(member)
+		listeners.peerGate.member.Store(server)
 	}
 	running, stop := context.WithCancel(context.Background())
 	n.stop = stop
-	n.servers, err = startServers(&cfg, member, machine, listeners, meter, diag, stop)
+	n.servers, err = startServers(&cfg, server, machine, listeners, meter, diag, stop)
 	if err != nil {
 		stop()
 		listeners.close()
-		return nil, errors.Join(err, member.Close())
+		return nil, errors.Join(err, server.Close())
 	}
-	member.Cluster.ServeRedirects(func(ctx context.Context, period time.Duration) {
+	server.Cluster.ServeRedirects(func(ctx context.Context, period time.Duration) {
 		n.servers.grpc.Redirect(ctx, period, etcd.OutlastsRedirect)
 		n.servers.guards.removal.Close(ctx, period)
 		select {

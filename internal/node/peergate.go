@@ -117,8 +117,8 @@ func (g *peerGate) add(name string, urls []string) {
 
 // known returns the peer URLs and the names of all members that the gate has seen.
 func (g *peerGate) known() (urls, names []string) {
-	if member := g.member.Load(); member != nil {
-		for _, m := range member.Local.Members() {
+	if server := g.member.Load(); server != nil {
+		for _, m := range server.Local.Members() {
 			g.add(m.Name, m.PeerURLs)
 		}
 	}
@@ -178,10 +178,10 @@ func (c Config) PeerCertificateNote() string {
 
 // isNeeded reports whether a client may have less access than a peer. It is cheap.
 func (g *peerGate) isNeeded() bool {
-	member := g.member.Load()
+	server := g.member.Load()
 	// Before the member is open, its data may have authentication.
-	return member == nil || g.isRestricted || member.Auth.Unconfirmed() ||
-		member.Local.AuthEnabled() || g.machine.HasClusters()
+	return server == nil || g.isRestricted || server.Auth.Unconfirmed() ||
+		server.Local.AuthEnabled() || g.machine.HasClusters()
 }
 
 // check returns errNotMember unless the certificate belongs to a member. It may block.
@@ -231,7 +231,7 @@ func (g *peerGate) queryPeer(ctx context.Context, peerURL string) {
 	if err != nil || found.Cluster == nil { // the next rejection repeats the query
 		return
 	}
-	if member := g.member.Load(); member != nil && found.Cluster.ID != member.Local.ClusterID() {
+	if server := g.member.Load(); server != nil && found.Cluster.ID != server.Local.ClusterID() {
 		return
 	}
 	for _, m := range found.Cluster.Members {

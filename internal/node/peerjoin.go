@@ -29,11 +29,11 @@ type peerJoinResponse struct {
 }
 
 // withPeerJoin adds peerJoinPath to the peer handler of a running member.
-func withPeerJoin(member *member.Server, next http.Handler) http.Handler {
+func withPeerJoin(server *member.Server, next http.Handler) http.Handler {
 	add := func(ctx context.Context, urls []string) peerJoinResponse {
-		resp, err := member.Cluster.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: urls})
+		resp, err := server.Cluster.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: urls})
 		if err != nil {
-			return peerJoinResponse{Error: err.Error(), Denied: member.Local.AuthEnabled()}
+			return peerJoinResponse{Error: err.Error(), Denied: server.Local.AuthEnabled()}
 		}
 		return peerJoinResponse{ID: resp.Member.ID, Members: membersOf(resp.Members)}
 	}
@@ -41,7 +41,7 @@ func withPeerJoin(member *member.Server, next http.Handler) http.Handler {
 	servesClients := func(m store.Member) bool { return len(m.ClientURLs) > 0 }
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost && r.URL.Path == peerJoinPath &&
-			!slices.ContainsFunc(member.Local.Members(), servesClients) {
+			!slices.ContainsFunc(server.Local.Members(), servesClients) {
 			join.ServeHTTP(w, r)
 			return
 		}

@@ -57,8 +57,8 @@ func (p *pollServer) handle(poll bootstrap.Poll) bootstrap.RepairRequest {
 	}
 	m := &p.member
 	r.FreeBytes = -1
-	if disk, err := disk.Usage(m.FS, m.DataDir); err == nil {
-		r.FreeBytes = int64(disk.AvailBytes)
+	if usage, err := disk.Usage(m.FS, m.DataDir); err == nil {
+		r.FreeBytes = int64(usage.AvailBytes)
 	}
 	kept, _ := datadir.ListKept(m.FS, m.DataDir, m.LogDir) // Keep reports an unreadable directory
 	r.Kept = len(kept)

@@ -12,7 +12,7 @@ import (
 )
 
 // reviewSettings applies the production checklist to the settings in effect.
-func reviewSettings(c *Config, member *member.Server) *health.Review {
+func reviewSettings(c *Config, server *member.Server) *health.Review {
 	s, clients, peers := &c.Server, c.ClientTLS.Options, c.PeerTLS.Options
 	var found health.Member
 	check := func(fails bool, code health.Code, detail string) {
@@ -37,15 +37,15 @@ func reviewSettings(c *Config, member *member.Server) *health.Review {
 	}
 	check(c.hasNewArchiveKeys(), health.SecurityIgnored,
 		"the new keys in the file of archive-key require a restart")
-	check(member.Auth.Unguarded().Basic, health.AuthLenient, "")
+	check(server.Auth.Unguarded().Basic, health.AuthLenient, "")
 	check(c.AllowOpenClusters, health.OpenAllowed, "")
 	check(s.Archive == nil, health.BackupMissing, "")
 	check(s.Archive != nil && !archive.IsEncrypted(s.Archive.Store), health.BackupUnencrypted, "")
 	check(s.Tuning.CompactionPeriod == 0 && s.Tuning.CompactionRevisions == 0, health.NoCompaction,
 		"")
-	budgetBytes := member.Admission.Limits().TotalBytes
+	budgetBytes := server.Admission.Limits().TotalBytes
 	check(budgetBytes == 0, health.NoMemoryBudget, "")
-	check(!member.Space.Active(), health.NoAutopilot, "")
+	check(!server.Space.Active(), health.NoAutopilot, "")
 
 	r := &health.Review{Observed: found.Observed, Accepted: c.revocations.Accepted()}
 	r.Accepted.ArchiveKeys = archiveKeys(s.Archive)

@@ -35,12 +35,12 @@ type authGate struct {
 // startAuthGate returns a gate, and a channel that is closed after joined, once the gate is open.
 // Its goroutine exits when the member stops, at the latest.
 func startAuthGate(
-	cfg *Config, member *member.Server, joined <-chan struct{},
+	cfg *Config, server *member.Server, joined <-chan struct{},
 ) (*authGate, <-chan struct{}) {
 	if cfg.RootPassword == "" {
 		return nil, joined
 	}
-	g, secured := &authGate{member: member}, make(chan struct{})
+	g, secured := &authGate{member: server}, make(chan struct{})
 	go func() {
 		select {
 		case <-joined:
@@ -48,7 +48,7 @@ func startAuthGate(
 				g.passed.Store(true)
 				close(secured)
 			}
-		case <-member.Done():
+		case <-server.Done():
 		}
 	}()
 	return g, secured

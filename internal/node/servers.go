@@ -66,41 +66,41 @@ type servers struct {
 	wait sync.WaitGroup
 }
 
-// startServers serves member on the listeners and takes ownership of them. stop requests a graceful
+// startServers serves a member on the listeners and takes ownership of them. stop requests a graceful
 // shutdown of the node.
 func startServers(
-	cfg *Config, member *member.Server, machine tenants, listeners *listeners,
+	cfg *Config, server *member.Server, machine tenants, listeners *listeners,
 	meter *metrics.Metrics, diag *diagnostics.Recorder, stop func(),
 ) (*servers, error) {
 	log := cfg.Server.Logger
-	gate, joined := startAuthGate(cfg, member, machine.Joined(member))
+	gate, joined := startAuthGate(cfg, server, machine.Joined(server))
 	d := &servers{
 		log: log, listeners: listeners, metrics: meter, diagnostics: diag,
 		draining: etcd.NewDraining(), failed: make(chan error, 1),
-		guards: newGuards(member, joined),
+		guards: newGuards(server, joined),
 	}
 	traced, err := d.openTracing(cfg.Tracing)
 	if err != nil {
 		return nil, err
 	}
-	d.grpc = d.newGRPCServer(cfg, member, gate, traced)
-	d.services = etcd.Register(d.grpc, etcd.MemberOf(member))
+	d.grpc = d.newGRPCServer(cfg, server, gate, traced)
+	d.services = etcd.Register(d.grpc, etcd.MemberOf(server))
 	d.admin = raftadmin.Register(d.grpc, raftadmin.Config{
-		Member: newAdminMember(member), Health: d.services.Health(), Stop: stop,
-		OnShutdown: member.Auth.Audit.RecordShutdown,
+		Member: newAdminMember(server), Health: d.services.Health(), Stop: stop,
+		OnShutdown: server.Auth.Audit.RecordShutdown,
 	})
-	pages, page := webConfig(cfg, member, meter, diag)
-	machine.Register(member, d, &pages, &page)
+	pages, page := webConfig(cfg, server, meter, diag)
+	machine.Register(server, d, &pages, &page)
 	meter.Services(d.grpc.GetServiceInfo())
-	meter.Watch(member)
-	meter.RecordHistory(member)
+	meter.Watch(server)
+	meter.RecordHistory(server)
 	diag.Shared = cfg.Server.SharesMachine
-	diag.Follow(member.Local)
-	member.Reports.ServeReport(monitor.BundleReport, d.bundleReporter(cfg, member))
+	diag.Follow(server.Local)
+	server.Reports.ServeReport(monitor.BundleReport, d.bundleReporter(cfg, server))
 	d.inProcess = bufconn.Listen(inProcessBytes)
-	pages.Console = console.New(console.MemberOf(member), page)
-	pages.Member = d.guards.join.Member(member.Local)
-	pages.LogPosition = member.Monitor.LogPosition
+	pages.Console = console.New(console.MemberOf(server), page)
+	pages.Member = d.guards.join.Member(server.Local)
+	pages.LogPosition = server.Monitor.LogPosition
 	if cfg.HTTP.Gateway {
 		if d.gateway, err = etcdhttp.Dial(d.inProcess); err != nil {
 			return nil, fmt.Errorf("failed to connect the gateway: %w", err)
@@ -119,13 +119,13 @@ func startServers(
 	d.serve(d.inProcess, d.grpc.Serve)
 	peerHandler := etcdhttp.NewPeer(pages)
 	if cfg.HTTP.Embedded {
-		peerHandler = withPeerJoin(member, peerHandler)
+		peerHandler = withPeerJoin(server, peerHandler)
 	}
 	client, monitoring, peer := etcdhttp.NewServer(handler, log),
 		etcdhttp.NewServer(etcdhttp.NewMonitoring(pages),
 			log),
-		etcdhttp.NewServer(listeners.peerGate.handler(member.PeerHandler(peerHandler)), log)
-	example := rest.NewRaftexample(rest.MemberOf(member))
+		etcdhttp.NewServer(listeners.peerGate.handler(server.PeerHandler(peerHandler)), log)
+	example := rest.NewRaftexample(rest.MemberOf(server))
 	guarded := d.writes.Track(etcdhttp.Guard(pages, d.guards.http.Limit(example)))
 	plain := rest.NewServer(gate.handler(guarded, d.guards.join), log)
 	d.monitoring = monitoring.Handler
@@ -157,10 +157,10 @@ func (d *servers) serveHTTP(ports []*portmux.Port, early *startupHandler, server
 
 // newGRPCServer creates the gRPC server on which the services are registered.
 func (d *servers) newGRPCServer(
-	cfg *Config, member *member.Server, gate *authGate, traced stats.Handler,
+	cfg *Config, server *member.Server, gate *authGate, traced stats.Handler,
 ) *grpcserver.Server {
-	return etcd.NewServer(etcd.MemberOf(member), etcd.Options{
-		Settings: cfg.GRPC, MaxRequestBytes: member.Local.MaxRequestBytes(),
+	return etcd.NewServer(etcd.MemberOf(server), etcd.Options{
+		Settings: cfg.GRPC, MaxRequestBytes: server.Local.MaxRequestBytes(),
 		Unary: []grpc.UnaryServerInterceptor{d.metrics.Unary, d.draining.Unary},
 		Stream: []grpc.StreamServerInterceptor{d.metrics.Stream, d.draining.Stream,
 			d.diagnostics.Stream},
@@ -171,18 +171,18 @@ func (d *servers) newGRPCServer(
 		// A logical cluster's port routes clients to any of its members.
 		PermanentLearner: cfg.Entry.Join.Learner || cfg.tenant != "",
 
-		Admission: member.Admission, Joined: d.guards.join.Joined, Outage: member.Integrity.Outage,
+		Admission: server.Admission, Joined: d.guards.join.Joined, Outage: server.Integrity.Outage,
 		CutOff: func() bool {
-			limit := local.LeaderlessElections * member.Local.ElectionTimeout()
-			isLeaderless := !member.Local.HasLeader() && d.diagnostics.LeaderlessFor() > limit
-			return isLeaderless || member.Disk.IsFullAlone()
+			limit := local.LeaderlessElections * server.Local.ElectionTimeout()
+			isLeaderless := !server.Local.HasLeader() && d.diagnostics.LeaderlessFor() > limit
+			return isLeaderless || server.Disk.IsFullAlone()
 		},
 	})
 }
 
 // webConfig returns the configuration of the HTTP endpoints, and that of their console.
 func webConfig(
-	c *Config, member *member.Server, meter *metrics.Metrics, diag *diagnostics.Recorder,
+	c *Config, server *member.Server, meter *metrics.Metrics, diag *diagnostics.Recorder,
 ) (etcdhttp.Config, console.Config) {
 	page := console.Config{ReadOnly: c.HTTP.ConsoleReadOnly, Notes: diag, History: meter.History}
 	page.Logger, page.Logical = c.Server.Logger, c.tenant
@@ -194,9 +194,9 @@ func webConfig(
 		page.ArchiveURL, page.ArchiveSealed = c.HTTP.ArchiveURL, c.HTTP.ArchiveEncrypted
 	}
 	return etcdhttp.Config{
-		Settings: c.HTTP.Settings, MaxRequestBytes: member.Local.MaxRequestBytes(),
-		Shared: c.Server.SharesMachine, Other: rest.New(rest.MemberOf(member), c.Server.Logger),
-		Metrics: meter.Handler(), Checks: meter, Migration: member.Monitor.MigrationStatus,
+		Settings: c.HTTP.Settings, MaxRequestBytes: server.Local.MaxRequestBytes(),
+		Shared: c.Server.SharesMachine, Other: rest.New(rest.MemberOf(server), c.Server.Logger),
+		Metrics: meter.Handler(), Checks: meter, Migration: server.Monitor.MigrationStatus,
 		Pprof: c.HTTP.Profiler, Logger: c.Server.Logger,
 	}, page
 }
@@ -295,16 +295,16 @@ func (d *servers) close() {
 func (d *servers) drain(ctx context.Context) {
 	d.closeClientPorts()
 	d.draining.Begin()
-	var wait sync.WaitGroup
-	wait.Go(d.grpc.GracefulStop)
+	var wg sync.WaitGroup
+	wg.Go(d.grpc.GracefulStop)
 	for _, s := range d.https {
-		wait.Go(func() {
+		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, httpDrainTimeout)
 			defer cancel()
 			_ = s.Shutdown(ctx)
 		})
 	}
-	wait.Wait()
+	wg.Wait()
 }
 
 // closeClientPorts refuses new client connections, and keeps the established ones.

@@ -40,10 +40,10 @@ func OptionsOf(n *node.Config) (o Options, err error) {
 
 // PlanForced returns the plan of --force-new-cluster for a stopped member, or the reason why the
 // member would not carry it out. It changes no data.
-func PlanForced(ctx context.Context, member *node.Config) (*restore.Plan, error) {
-	path := member.Server.DataDir
+func PlanForced(ctx context.Context, cfg *node.Config) (*restore.Plan, error) {
+	path := cfg.Server.DataDir
 	if migration.HasEtcdData(vfs.Default, path) {
-		return planForcedEtcd(member)
+		return planForcedEtcd(cfg)
 	}
 	dir, err := inspect.OpenStopped(path)
 	if err != nil {
@@ -54,7 +54,7 @@ func PlanForced(ctx context.Context, member *node.Config) (*restore.Plan, error)
 		return nil, usage.Errorf("--force-new-cluster was already applied, and would be ignored: " +
 			"if quorum has been lost again, start this member once without the flag")
 	}
-	o, err := OptionsOf(member)
+	o, err := OptionsOf(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -83,12 +83,12 @@ func PlanForced(ctx context.Context, member *node.Config) (*restore.Plan, error)
 	plan := restore.ForcedPlan(path, self.Revision, dir.Identity.Member, members, self.witness,
 		len(clusters) > 0 || err != nil)
 	plan.Losses = append(plan.Losses, s.Losses(self)...)
-	return plan, member.CheckForceNewCluster(dir.Identity.Member, members)
+	return plan, cfg.CheckForceNewCluster(dir.Identity.Member, members)
 }
 
 // planForcedEtcd is PlanForced for a member whose Raft log is still in etcd's format.
-func planForcedEtcd(member *node.Config) (*restore.Plan, error) {
-	dir, err := etcddir.Open(vfs.Default, member.Server.DataDir, member.Server.LogDir)
+func planForcedEtcd(cfg *node.Config) (*restore.Plan, error) {
+	dir, err := etcddir.Open(vfs.Default, cfg.Server.DataDir, cfg.Server.LogDir)
 	if err != nil {
 		return nil, err
 	}
@@ -105,5 +105,5 @@ func planForcedEtcd(member *node.Config) (*restore.Plan, error) {
 	self := group.MemberID(dir.Log.Member)
 	plan := restore.ForcedPlan(dir.Path, cmp.Or(status.Revision, 1), self, members, nil, false)
 	plan.Warn("the member completes its migration from etcd, so etcd members cannot join it")
-	return plan, member.CheckForceNewCluster(self, members)
+	return plan, cfg.CheckForceNewCluster(self, members)
 }

@@ -51,11 +51,11 @@ const tempMaxAge = 24 * time.Hour
 // syncBytes is how much of a file is flushed at a time.
 const syncBytes = 64 << 10
 
-// OpenDirectory returns the store in the directory at path. If make is false, the directory must
-// exist. If make is true, it is created on first use, and I/O errors that may be temporary are left
-// for later operations to report.
-func OpenDirectory(path string, make bool) (*Directory, error) {
-	path, err := filepath.Abs(path)
+// OpenDirectory returns the store in the directory at osPath. If make is false, the directory
+// must exist. If make is true, it is created on first use, and I/O errors that may be temporary are
+// left for later operations to report.
+func OpenDirectory(osPath string, make bool) (*Directory, error) {
+	osPath, err := filepath.Abs(osPath)
 	if err != nil {
 		return nil, err
 	}
@@ -63,14 +63,14 @@ func OpenDirectory(path string, make bool) (*Directory, error) {
 	if make {
 		look = statWithTimeout
 	}
-	info, err := look(path)
+	info, err := look(osPath)
 	if err != nil && (!make || isInvalidPath(err)) {
 		return nil, err
 	}
 	if err == nil && !info.IsDir() {
-		return nil, fmt.Errorf("%s is not a directory", path)
+		return nil, fmt.Errorf("%s is not a directory", osPath)
 	}
-	d := &Directory{path: path, disk: osDisk{vfs.Default}, writes: make}
+	d := &Directory{path: osPath, disk: osDisk{vfs.Default}, writes: make}
 	d.missing.Store(errors.Is(err, fs.ErrNotExist))
 	return d, nil
 }
@@ -80,21 +80,21 @@ const statTimeout = 3 * time.Second
 
 // statWithTimeout is os.Stat for a file system that may hang, such as a mount of a server that is
 // down. After a timeout, its goroutine lives until the system call returns.
-func statWithTimeout(path string) (fs.FileInfo, error) {
+func statWithTimeout(osPath string) (fs.FileInfo, error) {
 	type answer struct {
 		info fs.FileInfo
 		err  error
 	}
 	looked := make(chan answer, 1)
 	go func() {
-		info, err := os.Stat(path)
+		info, err := os.Stat(osPath)
 		looked <- answer{info, err}
 	}()
 	select {
 	case a := <-looked:
 		return a.info, a.err
 	case <-time.After(statTimeout):
-		return nil, fmt.Errorf("%s: no response from the file system within %v", path, statTimeout)
+		return nil, fmt.Errorf("%s: no response from the file system within %v", osPath, statTimeout)
 	}
 }
 
@@ -215,18 +215,18 @@ func (d *Directory) write(
 
 // makeDir durably creates a subdirectory of the store. It syncs even if the directory exists,
 // because its creator may have crashed or may not have synced it yet.
-func (d *Directory) makeDir(path string, s sharing) error {
-	if path == d.path {
+func (d *Directory) makeDir(osPath string, s sharing) error {
+	if osPath == d.path {
 		return nil
 	}
-	above := filepath.Dir(path)
-	if above == path {
+	above := filepath.Dir(osPath)
+	if above == osPath {
 		return fmt.Errorf("object name is outside %s", d.path)
 	}
 	if err := d.makeDir(above, s); err != nil {
 		return err
 	}
-	if err := d.disk.mkdir(path, s); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := d.disk.mkdir(osPath, s); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 	return disk.SyncDir(d.disk, above)
@@ -340,13 +340,13 @@ func isSystemDir(name string) bool { return strings.ContainsAny(name[:1], ".@#")
 
 // removeStaleTemp removes a temporary file left by a crash. It ignores names that write could not
 // have generated.
-func (d *Directory) removeStaleTemp(path string, e fs.DirEntry) {
+func (d *Directory) removeStaleTemp(osPath string, e fs.DirEntry) {
 	random := strings.TrimPrefix(e.Name(), tempPrefix)
 	if !d.writes || len(random) != len(rand.Text()) || strings.ToUpper(random) != random {
 		return
 	}
 	if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > tempMaxAge {
-		_ = d.disk.Remove(path) // on failure, the next listing tries again
+		_ = d.disk.Remove(osPath) // on failure, the next listing tries again
 	}
 }
 
@@ -355,11 +355,11 @@ func (d *Directory) Remove(ctx context.Context, name string) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	path := d.at(name)
-	if err := d.removeFile(path); err != nil {
+	osPath := d.at(name)
+	if err := d.removeFile(osPath); err != nil {
 		return err
 	}
-	for in := filepath.Dir(path); in != d.path; in = filepath.Dir(in) {
+	for in := filepath.Dir(osPath); in != d.path; in = filepath.Dir(in) {
 		if d.disk.Remove(in) != nil {
 			break // not empty
 		}
@@ -367,8 +367,8 @@ func (d *Directory) Remove(ctx context.Context, name string) error {
 	return nil
 }
 
-func (d *Directory) removeFile(path string) error {
-	if err := d.disk.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+func (d *Directory) removeFile(osPath string) error {
+	if err := d.disk.Remove(osPath); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

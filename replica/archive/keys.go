@@ -14,8 +14,8 @@ import (
 // own group, which the name of the run's owner object shows without a key.
 
 // Encrypter is implemented by a Store that encrypts objects, such as one from package place with a
-// key file. A wrapper of such a store must implement it too. The stores that Below and Around return
-// do not, so use the functions IsEncrypted, PublicKeys and UnencryptedReads to examine a store.
+// key file. A wrapper of such a store must implement it too. The stores that Below and Around
+// return do not, so examine a store with IsEncrypted, PublicKeys and UnencryptedReads.
 type Encrypter interface {
 	// Current reports whether an object is encrypted with the store's current key.
 	Current(ctx context.Context, name string) (bool, error)

@@ -53,7 +53,7 @@ type Config struct {
 	Succeeds func(newest Mark) bool
 	// DescendsFrom, if set, reports whether this group was restored from the group with the given
 	// name. Like Succeeds, it allows the recorder to append to that group's archive.
-	DescendsFrom func(group string) bool
+	DescendsFrom func(name string) bool
 	// LabelJump is the amount by which the label increases if a member is forced to form a new
 	// group, or 0. The Raft log has no record of that jump, so a new history starts after it.
 	LabelJump uint64

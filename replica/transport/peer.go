@@ -331,11 +331,11 @@ func (p *peer) url(try int) (string, error) {
 
 // dial creates a connection of its own to one of the peer's URLs.
 func (p *peer) dial(try int) (*grpc.ClientConn, error) {
-	url, err := p.url(try)
+	peerURL, err := p.url(try)
 	if err != nil {
 		return nil, err
 	}
-	return p.t.cfg.dial(url, nil)
+	return p.t.cfg.dial(peerURL, nil)
 }
 
 // dial creates a connection to a peer URL. It does not block.

@@ -24,9 +24,9 @@ func (t *Tracker) runPeerSearch() {
 			continue
 		}
 		t.cfg.Client.HelloAll(t.ctx, t.candidateAddresses(connected), func(r probe.Result) {
-			switch group := r.Hello.GetCluster(); {
-			case group == 0 || slices.Contains(connected, r.ID()):
-			case group == t.cfg.Group:
+			switch groupID := r.Hello.GetCluster(); {
+			case groupID == 0 || slices.Contains(connected, r.ID()):
+			case groupID == t.cfg.Group:
 				t.Learn(r.ID(), r.Advertised())
 			default:
 				other := hoststate.Peer{Name: r.Hello.GetName(), Address: r.Advertised()}

@@ -55,7 +55,7 @@ func acquire(
 	}
 	// A response that follows the cleanup lets a shutdown complete it. But a write that has timed
 	// out would only delay the error beyond the client's deadline.
-	wait := w.Created != 0 || ctx.Err() != nil
+	mustWait := w.Created != 0 || ctx.Err() != nil
 	done := m.Requests.Cleanup(func(ctx context.Context) error {
 		if lease != 0 {
 			return w.Leave(ctx, queueMember{m})
@@ -66,7 +66,7 @@ func acquire(
 		}
 		return err
 	})
-	if wait {
+	if mustWait {
 		select {
 		case <-done:
 		case <-time.After(leaveTimeout):

@@ -185,9 +185,9 @@ func (c *conn) open(id uint32) (*stream, error) {
 }
 
 // respondHTTP sends a plain-text HTTP response without running a handler. mu is held.
-func (c *conn) respondHTTP(st *stream, status, text string) {
+func (c *conn) respondHTTP(st *stream, statusCode, text string) {
 	st.headersSent = true
-	c.headers(st, encodeBlock(hpack.HeaderField{Name: ":status", Value: status},
+	c.headers(st, encodeBlock(hpack.HeaderField{Name: ":status", Value: statusCode},
 		hpack.HeaderField{Name: "content-type", Value: "text/plain"}), false)
 	c.queue(st, []byte(text), true)
 	st.noTrailers = true

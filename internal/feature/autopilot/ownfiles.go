@@ -55,8 +55,8 @@ func (f *ownFiles) step(ctx context.Context) {
 	if own.AutoPromote || table.Config.IsJoint() {
 		return
 	}
-	if level := f.store().FeatureLevel(); level > f.recorded && f.record(ctx, level) == nil {
-		f.recorded = level
+	if current := f.store().FeatureLevel(); current > f.recorded && f.record(ctx, current) == nil {
+		f.recorded = current
 		if err := f.Adopt(true); err != nil {
 			f.cfg.Logger.Warn("autopilot will be off after a recovery", "error", err)
 		}

@@ -59,7 +59,7 @@ type Member struct {
 
 // Store is the part of store.Store that a Pilot uses.
 type Store interface {
-	AlarmActive(kind pb.AlarmType, member group.MemberID) bool
+	AlarmActive(kind pb.AlarmType, id group.MemberID) bool
 	Alarms(kind pb.AlarmType) []*pb.AlarmMember
 	Autopilot() store.Autopilot
 	CompactRevision() int64

@@ -56,8 +56,8 @@ type location struct {
 }
 
 // readLocation returns the zero value if the file is missing, unusable or another member's.
-func readLocation(fs vfs.FS, home, disk string) location {
-	if l := readAnyLocation(fs, home); l.Disk == disk {
+func readLocation(fs vfs.FS, home, diskID string) location {
+	if l := readAnyLocation(fs, home); l.Disk == diskID {
 		return l
 	}
 	return location{}
@@ -77,8 +77,8 @@ func readAnyLocation(fs vfs.FS, home string) (l location) {
 
 // Forget is called for a member that starts without an archive. It returns the location that the
 // member used in its previous run, or "".
-func Forget(fs vfs.FS, home, disk string) string {
-	l := readLocation(fs, home, disk)
+func Forget(fs vfs.FS, home, diskID string) string {
+	l := readLocation(fs, home, diskID)
 	if l.Location != "" {
 		_ = fs.Remove(fs.PathJoin(home, locationFile)) // otherwise the next start reports it again
 	}

@@ -34,8 +34,8 @@ func (h *hosted) capacity() (c *clusterspb.MachineCapacity, growthBytes int64) {
 	if left.Files != 0 {
 		c.Files = &left.FreeFiles
 	}
-	if disk, err := disk.Usage(h.files.fs, h.cfg.Root.DataDir); err == nil {
-		c.DiskBytes = new(int64(disk.AvailBytes))
+	if usage, err := disk.Usage(h.files.fs, h.cfg.Root.DataDir); err == nil {
+		c.DiskBytes = new(int64(usage.AvailBytes))
 	}
 	own := machineStatus{Capacity: c, ReservedQuota: h.reservedQuota()}
 	for _, e := range h.catalog.view().sorted {

@@ -61,8 +61,8 @@ func (r *runner) outlastFullDisk(fatal context.Context, cfg *member.Config) cont
 			if !wait.For(r.ctx, spaceInterval) || !needed {
 				abandon(err)
 			}
-			disk, unknown := disk.Usage(r.files.fs, r.files.dir)
-			if unknown != nil || disk.AvailBytes >= memberDiskBytes {
+			usage, unknown := disk.Usage(r.files.fs, r.files.dir)
+			if unknown != nil || usage.AvailBytes >= memberDiskBytes {
 				return
 			}
 		}

@@ -40,8 +40,8 @@ type files struct {
 	dir string
 }
 
-func filesIn(fs vfs.FS, dataDir string) files {
-	return files{fs, fs.PathJoin(dataDir, datadir.ClustersDir)}
+func filesIn(fsys vfs.FS, dataDir string) files {
+	return files{fsys, fsys.PathJoin(dataDir, datadir.ClustersDir)}
 }
 
 const (

@@ -231,7 +231,7 @@ func (c *creation) importSnapshot(ctx context.Context, cfg member.Config, path s
 func (c *creation) run(
 	ctx context.Context, cfg member.Config, job *restore.Job,
 ) (*restore.Store, error) {
-	member, err := member.RestoreTarget(cfg)
+	target, err := member.RestoreTarget(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -242,7 +242,7 @@ func (c *creation) run(
 		c.plan.Losses = append(c.plan.Losses, fmt.Sprintf("The running cluster (%x) is deleted. "+
 			"Its data is kept for %d days.", old, DefaultKeep/(24*time.Hour)))
 	}
-	return result, member.Create(ctx, job)
+	return result, target.Create(ctx, job)
 }
 
 // receive writes the rest of the request's stream to a file.

@@ -130,17 +130,17 @@ func (c *catalog) requestCopy(e *Entry) error {
 // keptFacts is factsOf for a deleted cluster. The store is named by its ID, because its name may be
 // in use again.
 func (o *observation) keptFacts(e *Entry) health.Store {
-	store := health.Store{Name: e.hexID(), Deleted: true}
+	facts := health.Store{Name: e.hexID(), Deleted: true}
 	if rival := o.entries[e.DisplacedBy]; rival != nil {
 		why := fmt.Sprintf("with the name or the port of %s (%x)", rival.Name, rival.ID)
 		if rival.ID == e.ID {
 			why = "from another root, after this root deleted it; there is no other cluster"
 		}
-		store.Members = []health.Member{health.Absent("", health.Displaced, e.Name+" has returned "+
+		facts.Members = []health.Member{health.Absent("", health.Displaced, e.Name+" has returned "+
 			why)}
 	}
 	for _, name := range unlisted(e.Machines, o.machines) {
-		store.Members = append(store.Members, health.Absent(name, health.DeletedCopyMissing,
+		facts.Members = append(facts.Members, health.Absent(name, health.DeletedCopyMissing,
 			"the machine has been removed"))
 	}
 	// After an interrupted move, any of the files may be those of a learner.
@@ -168,9 +168,9 @@ func (o *observation) keptFacts(e *Entry) health.Store {
 				"the data of deleted cluster "+e.Name+" is being copied")
 		}
 		member.Stopped, member.HasLeader = !c.HasCopy && !s.slow, c.Member.GetHasLeader()
-		store.Members = append(store.Members, member)
+		facts.Members = append(facts.Members, member)
 	}
-	return store
+	return facts
 }
 
 // scrubber verifies the files of a deleted cluster, which has no running member to do that. A

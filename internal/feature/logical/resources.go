@@ -115,14 +115,14 @@ func limitLog(l *replica.Limits, quotaBytes int64) {
 
 // spaceOf returns a cluster's quota and retention. Those that it omits are the machine's.
 func (r *resources) spaceOf(e *Entry) space.Limits {
-	space := r.root.Tuning.Space()
+	limits := r.root.Tuning.Space()
 	if e.QuotaBytes != 0 {
-		space.QuotaBytes = e.QuotaBytes
+		limits.QuotaBytes = e.QuotaBytes
 	}
 	if e.Compaction != 0 {
-		space.CompactionPeriod, space.CompactionRevisions = e.Compaction, 0
+		limits.CompactionPeriod, limits.CompactionRevisions = e.Compaction, 0
 	}
-	return space
+	return limits
 }
 
 // archiveOf returns the location of a cluster's continuous backup, or nil if there is none.

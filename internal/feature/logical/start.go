@@ -42,19 +42,19 @@ func (r *runner) start(e *Entry) error {
 	if e.isCopying() && r.scrubber.corrupt.Load() {
 		failure = lifecycle.Failure{Err: datadir.ErrDamaged}
 	}
-	disk, id := lifecycle.ObserveDisk(r.files.fs, dir, "", failure)
-	if disk.State == lifecycle.Damaged && failure.Err == nil {
-		r.fail(disk.Err, false)
+	onDisk, id := lifecycle.ObserveDisk(r.files.fs, dir, "", failure)
+	if onDisk.State == lifecycle.Damaged && failure.Err == nil {
+		r.fail(onDisk.Err, false)
 	}
-	facts := r.observe(e, disk, id.Member, len(numbers))
+	facts := r.observe(e, onDisk, id.Member, len(numbers))
 	plan := lifecycle.Decide(facts)
-	failed := plan.Action == lifecycle.Replace && disk.State != lifecycle.Removed
+	failed := plan.Action == lifecycle.Replace && onDisk.State != lifecycle.Removed
 	old := oldFiles{r.files, r.log, dir, failed}
 	switch {
 	case plan.Action == lifecycle.Refuse:
 		return fmt.Errorf("the member stopped: %w: check the disk, then restart this machine",
 			plan.Err)
-	case plan.Routine && facts.Unwanted && disk.State != lifecycle.Removed &&
+	case plan.Routine && facts.Unwanted && onDisk.State != lifecycle.Removed &&
 		facts.Superseded == "":
 		return nil // only a new entry ends this wait
 	case plan.Routine:
@@ -65,7 +65,7 @@ func (r *runner) start(e *Entry) error {
 		r.logged = plan.String()
 		plan.Log(r.log)
 	}
-	r.resumed = plan.Action == lifecycle.Resume && disk.State != lifecycle.Usable
+	r.resumed = plan.Action == lifecycle.Resume && onDisk.State != lifecycle.Usable
 	cfg := r.resources.memberConfig(e, dir)
 	switch plan.Action {
 	case lifecycle.Retire:
@@ -90,11 +90,11 @@ func (r *runner) start(e *Entry) error {
 
 // observe gathers the facts. directories is the number of the cluster's data directories.
 func (r *runner) observe(
-	e *Entry, disk lifecycle.Disk, id group.MemberID, directories int,
+	e *Entry, onDisk lifecycle.Disk, id group.MemberID, directories int,
 ) lifecycle.Facts {
 	f := lifecycle.Facts{
 		Kind: lifecycle.Tenant, Repairs: true, Unwanted: !slices.Contains(e.Machines, r.name),
-		Disk: disk, Timeout: lifecycle.NoTimeout, Superseded: r.superseded,
+		Disk: onDisk, Timeout: lifecycle.NoTimeout, Superseded: r.superseded,
 	}
 	if r.failure.Err != nil {
 		f.Waited = time.Since(r.failedAt)

@@ -55,7 +55,7 @@ const disconnectedTimeout = 200 * time.Millisecond
 func (r *roster) survey(ctx context.Context, q statusQuery, names []string) []*machineStatus {
 	root := r.root()
 	var all []*machineStatus
-	var wait sync.WaitGroup
+	var wg sync.WaitGroup
 	rows := root.Local.Members()
 	for _, row := range rows {
 		if !isMachine(rows, row) || names != nil && !slices.Contains(names, row.Name) {
@@ -64,7 +64,7 @@ func (r *roster) survey(ctx context.Context, q statusQuery, names []string) []*m
 		s := &machineStatus{id: row.ID, name: row.Name, learner: row.IsLearner}
 		_, s.outgoing = successor(rows, row)
 		all = append(all, s)
-		wait.Go(func() {
+		wg.Go(func() {
 			ctx := ctx
 			if row.ID != root.Local.ID() && !root.Local.Connected(row.ID) {
 				var cancel context.CancelFunc
@@ -81,7 +81,7 @@ func (r *roster) survey(ctx context.Context, q statusQuery, names []string) []*m
 			s.Leaving = s.Leaving || r.isLeaving(row.Name)
 		})
 	}
-	wait.Wait()
+	wg.Wait()
 	slices.SortFunc(all, func(a, b *machineStatus) int { return strings.Compare(a.name, b.name) })
 	return all
 }

@@ -105,10 +105,10 @@ func (g *Guard) copyLedger(isLast bool) (_ savedLedger, isDue bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	isDue = g.needsSave
-	for p, bytes := range g.ledger.unsaved {
+	for p, sizeBytes := range g.ledger.unsaved {
 		capacity := g.ledger.Capacity[p]
-		isSignificant := isLast || bytes >= capacity/unsavedFraction
-		isDue = isDue || (capacity > 0 && bytes > 0 && isSignificant)
+		isSignificant := isLast || sizeBytes >= capacity/unsavedFraction
+		isDue = isDue || (capacity > 0 && sizeBytes > 0 && isSignificant)
 	}
 	if !isDue {
 		return savedLedger{}, false

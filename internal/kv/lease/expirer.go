@@ -236,17 +236,17 @@ func (e *Expirer) Left(now time.Time, id ID) (left time.Duration, term uint64, e
 
 // Next returns the time until the next expiration or checkpoint, and whether there is one. Wake
 // signals when that time may have become shorter.
-func (e *Expirer) Next(now time.Time) (wait time.Duration, ok bool) {
+func (e *Expirer) Next(now time.Time) (delay time.Duration, ok bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if len(e.expiries) == 0 { // a lease with a checkpoint also has an expiry
 		return 0, false
 	}
-	wait = e.expiries[0].at.Sub(now)
+	delay = e.expiries[0].at.Sub(now)
 	if len(e.checkpoints) > 0 {
-		wait = min(wait, e.checkpoints[0].at.Sub(now))
+		delay = min(delay, e.checkpoints[0].at.Sub(now))
 	}
-	return max(0, wait), true
+	return max(0, delay), true
 }
 
 // Wake returns a channel that is signaled when Next should be called again.

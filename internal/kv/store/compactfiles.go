@@ -44,7 +44,7 @@ const pieceShare = 3
 
 // pieceEnds splits [from, to) into ranges whose file compactions fit on the disk.
 func (p *pruner) pieceEnds(g *generation, from, to []byte) (ends [][]byte) {
-	disk, diskErr := disk.Usage(p.db.opts.FS, p.db.opts.Dir)
+	usage, diskErr := disk.Usage(p.db.opts.FS, p.db.opts.Dir)
 	levels, err := pebbledb.Unwrap(g.db).SSTables(pebble.WithKeyRangeFilter(from, to))
 	if diskErr != nil || err != nil {
 		return [][]byte{to}
@@ -57,7 +57,7 @@ func (p *pruner) pieceEnds(g *generation, from, to []byte) (ends [][]byte) {
 	for _, t := range sstables {
 		start := t.Smallest.UserKey
 		isInside := bytes.Compare(from, start) < 0 && bytes.Compare(start, to) < 0
-		if isInside && pieceBytes > 0 && pieceBytes+t.Size > disk.AvailBytes/pieceShare {
+		if isInside && pieceBytes > 0 && pieceBytes+t.Size > usage.AvailBytes/pieceShare {
 			ends = append(ends, start)
 			from, pieceBytes = start, 0
 		}

@@ -284,9 +284,9 @@ func (a *applier) command(data []byte, needResponse bool) (proto.Message, error)
 }
 
 // checkLevel rejects an operation that some member may be too old to execute.
-func checkLevel(c *command.Command, level uint64) error {
+func checkLevel(c *command.Command, featureLevel uint64) error {
 	switch {
-	case level >= c.Operation.Level():
+	case featureLevel >= c.Operation.Level():
 		return nil
 	case c.Autopilot != nil:
 		// The release without autopilot rejects it with this error.

@@ -28,7 +28,7 @@ func (d *database) FeatureLevel() uint64 { return d.level.Load() }
 // that does not support the level rejects the database and its snapshots.
 type featureLevelRow struct{ cell[uint64] }
 
-func formatRecord(level uint64) []byte { return []byte{formatVersion + byte(level)} }
+func formatRecord(featureLevel uint64) []byte { return []byte{formatVersion + byte(featureLevel)} }
 
 func (r *featureLevelRow) write(b pebbledb.Batch) error {
 	return b.Set([]byte(metaFormat), formatRecord(r.load()))

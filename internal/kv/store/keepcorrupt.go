@@ -48,32 +48,32 @@ func (o Options) discard(name string) error {
 
 // keepCorrupt renames the directory of a corrupt database. overlayfs rejects that with EXDEV for a
 // directory of a lower layer, whose files are then moved one at a time.
-func keepCorrupt(fs vfs.FS, from, to string) error {
-	err := disk.Rename(fs, from, to)
+func keepCorrupt(files vfs.FS, from, to string) error {
+	err := disk.Rename(files, from, to)
 	if errors.Is(err, syscall.EXDEV) {
-		return moveCorruptFiles(fs, from, to)
+		return moveCorruptFiles(files, from, to)
 	}
 	return err
 }
 
 // moveCorruptFiles moves the files of a corrupt database to another directory, and removes from.
-func moveCorruptFiles(fs vfs.FS, from, to string) error {
-	names, err := fs.List(from)
+func moveCorruptFiles(files vfs.FS, from, to string) error {
+	names, err := files.List(from)
 	if err != nil {
 		return err
 	}
-	if err := disk.MakeDir(fs, to); err != nil {
+	if err := disk.MakeDir(files, to); err != nil {
 		return err
 	}
 	// The marker moves last, because discard deletes a directory without it.
 	names = slices.DeleteFunc(names, func(name string) bool { return name == corruptMarker })
 	for _, name := range append(names, corruptMarker) {
-		source := fs.PathJoin(from, name)
-		if err := disk.Rename(fs, source, fs.PathJoin(to, name)); err != nil {
+		source := files.PathJoin(from, name)
+		if err := disk.Rename(files, source, files.PathJoin(to, name)); err != nil {
 			return err
 		}
 	}
-	return fs.Remove(from)
+	return files.Remove(from)
 }
 
 // KeptDatabases returns the paths of the corrupt databases that have been replaced.

@@ -152,8 +152,8 @@ func (u *upkeep) flushQuietStore() {
 func (u *upkeep) flushIfSafe(g *generation) {
 	// A failed flush stops the member, which could still serve from a full or deleted directory.
 	// If the free space is unknown, only the write of the metadata tests the directory.
-	disk, err := disk.Usage(u.db.opts.FS, u.db.opts.Dir)
-	full := err == nil && disk.AvailBytes < u.db.opts.WriteBufferBytes
+	usage, err := disk.Usage(u.db.opts.FS, u.db.opts.Dir)
+	full := err == nil && usage.AvailBytes < u.db.opts.WriteBufferBytes
 	if full || g.damage.load().Err != nil {
 		return
 	}

@@ -180,9 +180,9 @@ func (h *Handshaker) handleRejection(by group.MemberID, err error) {
 
 // checkPeerLevel rejects a peer whose release does not support the cluster's feature level.
 func (h *Handshaker) checkPeerLevel(g transport.Greeting) error {
-	if level := h.Local.FeatureLevel(); g.Level < level {
+	if featureLevel := h.Local.FeatureLevel(); g.Level < featureLevel {
 		return fmt.Errorf("the cluster is at feature level %d, but the Kvorum release of member "+
-			"%s supports only level %d: run the release that the other members run", level, g.From,
+			"%s supports only level %d: run the release that the other members run", featureLevel, g.From,
 			g.Level)
 	}
 	return nil

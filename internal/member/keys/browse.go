@@ -20,7 +20,7 @@ func (s *Service) Children(ctx context.Context, b mvcc.ListRequest, stale bool) 
 	if err != nil {
 		return nil, err
 	}
-	access, err := s.browse(ctx, b.Prefix, true, stale, b.Revision)
+	grant, err := s.browse(ctx, b.Prefix, true, stale, b.Revision)
 	if err != nil {
 		return nil, err
 	}
@@ -28,7 +28,7 @@ func (s *Service) Children(ctx context.Context, b mvcc.ListRequest, stale bool) 
 	if err != nil {
 		return nil, err
 	}
-	return level, access.Validate()
+	return level, grant.Validate()
 }
 
 // Deleted finds the most recently deleted keys of a range, which the caller must be allowed to

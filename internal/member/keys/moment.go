@@ -21,7 +21,7 @@ const changesPerSearch = 10_000
 type History interface {
 	Revision() int64
 	CompactRevision() int64
-	NextAttribution(from int64) (revision int64, attribution string, err error)
+	NextAttribution(from int64) (revision int64, encoded string, err error)
 	Changes(
 		of mvcc.Selection, from, to int64, limit int,
 	) (_ []mvcc.Revision, next int64, err error)

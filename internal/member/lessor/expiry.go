@@ -77,8 +77,8 @@ func (l *Lessor) RunExpiry(ctx context.Context, term group.Term) {
 				return
 			}
 		}
-		if wait, ok := l.tracker.Expirer.Next(time.Now()); ok {
-			timer.Reset(wait)
+		if delay, ok := l.tracker.Expirer.Next(time.Now()); ok {
+			timer.Reset(delay)
 		}
 	}
 }

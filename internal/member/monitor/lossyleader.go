@@ -165,9 +165,9 @@ func (n *Network) collectLossyLinks(ctx context.Context) LossyLinks {
 	defer cancel()
 	all := make(LossyLinks)
 	var mu sync.Mutex
-	var wait sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, m := range n.Local.Members() {
-		wait.Go(func() {
+		wg.Go(func() {
 			var peers []string
 			report, err := n.Reports.Call(ctx, m.ID, lossyReport, "")
 			if err == nil && json.Unmarshal(report, &peers) == nil {
@@ -177,7 +177,7 @@ func (n *Network) collectLossyLinks(ctx context.Context) LossyLinks {
 			}
 		})
 	}
-	wait.Wait()
+	wg.Wait()
 	return all
 }
 
@@ -188,17 +188,17 @@ func (n *Network) findLossyPeers(ctx context.Context) []string {
 	defer cancel()
 	members := n.Local.Members()
 	lossy := make([]string, len(members))
-	var wait sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, m := range members {
 		if m.ID == n.Local.ID() {
 			continue
 		}
-		wait.Go(func() {
+		wg.Go(func() {
 			if n.Prober.Probe(ctx, m.PeerURLs...).Outcome == netutil.LargePacketsLost {
 				lossy[i] = m.Name
 			}
 		})
 	}
-	wait.Wait()
+	wg.Wait()
 	return slices.DeleteFunc(lossy, func(name string) bool { return name == "" })
 }

@@ -107,8 +107,8 @@ func (s *Service) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRe
 // extendStatus adds what the caller has requested with health.RequestKey, if anything.
 func (s *Service) extendStatus(ctx context.Context, resp *pb.StatusResponse) error {
 	var e health.Extension
-	request := health.Request(cmp.Or(metadata.ValueFromIncomingContext(ctx, health.RequestKey)...))
-	if request == "" {
+	query := health.Request(cmp.Or(metadata.ValueFromIncomingContext(ctx, health.RequestKey)...))
+	if query == "" {
 		return nil
 	}
 	// These requests run checks on the members, so the certificate of a probe is not sufficient.
@@ -116,13 +116,13 @@ func (s *Service) extendStatus(ctx context.Context, resp *pb.StatusResponse) err
 	if err := s.Auth.RequireUserUnless(ctx, u.Maintenance && u.Disruptive); err != nil {
 		return err
 	}
-	switch request {
+	switch query {
 	case health.RequestMember:
 		e.Member = new(s.forCaller(ctx, s.Inspector.SelfTest(ctx)))
 	case health.RequestMemberStop:
 		e.Member = new(s.forCaller(ctx, s.Inspector.TestBeforeStop(ctx)))
 	case health.RequestFacts, health.RequestStop:
-		facts := s.gatherFacts(ctx, request == health.RequestStop)
+		facts := s.gatherFacts(ctx, query == health.RequestStop)
 		if !s.isAdmin(ctx) {
 			facts.Redact()
 		}
@@ -138,13 +138,13 @@ func (s *Service) extendStatus(ctx context.Context, resp *pb.StatusResponse) err
 			}
 		}
 	default:
-		kind, id, _ := strings.Cut(string(request), ":")
-		switch request = health.Request(kind + ":"); {
+		kind, id, _ := strings.Cut(string(query), ":")
+		switch query = health.Request(kind + ":"); {
 		case s.Local.Policy.SharesMachine:
 			return nil
-		case request == health.RequestPreflight:
+		case query == health.RequestPreflight:
 			e.Member = s.runCheck(ctx, id, preflightReport, health.RestartFails)
-		case request == health.RequestBackupCheck:
+		case query == health.RequestBackupCheck:
 			if err := s.Auth.RequireAdmin(ctx); err != nil {
 				return err
 			}

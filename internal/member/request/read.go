@@ -141,7 +141,7 @@ func (r *pendingRead) read(ctx context.Context) (proto.Message, error) {
 			return nil, err
 		}
 	}
-	access, err := p.auth.AllowCaller(ctx, r.who, p.auth.MayExecute(r.req))
+	grant, err := p.auth.AllowCaller(ctx, r.who, p.auth.MayExecute(r.req))
 	if err != nil {
 		return nil, err
 	}
@@ -150,14 +150,14 @@ func (r *pendingRead) read(ctx context.Context) (proto.Message, error) {
 		withHeader
 	}
 	if get, ok := r.req.(*pb.RangeRequest); ok {
-		resp, err = r.readRange(ctx, get, access)
+		resp, err = r.readRange(ctx, get, grant)
 	} else {
 		resp, err = p.cfg.Store.ReadTxn(ctx, r.req.(*pb.TxnRequest))
 	}
 	// A range that has been sent was validated before its first byte. Any change of a user or a
 	// role during the transfer would now only break a complete response.
 	if r.sent == nil {
-		err = errors.Join(err, access.Validate())
+		err = errors.Join(err, grant.Validate())
 	}
 	if err != nil {
 		return nil, err

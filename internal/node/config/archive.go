@@ -71,9 +71,9 @@ const symlinkTimeout = 3 * time.Second
 
 // isWithinOrTimeout is isWithin, but returns false after symlinkTimeout. A file system that hangs
 // is not the one that holds the data directory.
-func isWithinOrTimeout(place, dir string) bool {
+func isWithinOrTimeout(location, dir string) bool {
 	is := make(chan bool, 1)
-	go func() { is <- isWithin(place, dir) }()
+	go func() { is <- isWithin(location, dir) }()
 	select {
 	case within := <-is:
 		return within
@@ -82,12 +82,12 @@ func isWithinOrTimeout(place, dir string) bool {
 	}
 }
 
-// isWithin reports whether the archive location place is dir or a directory below it.
-func isWithin(place, dir string) bool {
-	if strings.Contains(place, "://") {
+// isWithin reports whether the archive location is dir or a directory below it.
+func isWithin(location, dir string) bool {
+	if strings.Contains(location, "://") {
 		return false
 	}
-	rest, err := filepath.Rel(resolvePath(dir), resolvePath(place))
+	rest, err := filepath.Rel(resolvePath(dir), resolvePath(location))
 	return err == nil && filepath.IsLocal(rest)
 }
 

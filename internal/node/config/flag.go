@@ -61,8 +61,8 @@ var Groups = []Group{
 type trait uint16
 
 const (
-	// embeddable allows the flag in kvorum.Config.Flags. It is not for a flag that affects the whole
-	// process, or that a field of kvorum.Config replaces.
+	// embeddable allows the flag in kvorum.Config.Flags. It is not for a flag that affects the
+	// whole process, or that a field of kvorum.Config replaces.
 	embeddable trait = 1 << iota
 	uniform          // all members on one machine can use the same value
 	isPath           // the value names a file or a directory; see Config.MapPaths

@@ -61,10 +61,10 @@ func Fence(
 			"that ends in %[1]s from %[3]s", id, err, location)
 	}
 	var previous error
-	var wait sync.WaitGroup
-	wait.Go(func() { previous = fenceAt(s.PreviousID, s.Previous) })
+	var wg sync.WaitGroup
+	wg.Go(func() { previous = fenceAt(s.PreviousID, s.Previous) })
 	current := fenceAt(s.ID, s.Location)
-	wait.Wait()
+	wg.Wait()
 	return errors.Join(current, previous)
 }
 

@@ -223,12 +223,12 @@ func checkFreeSpace(path string, needBytes int64) error {
 	if path == StandardStream {
 		return nil
 	}
-	disk, err := disk.Usage(vfs.Default, filepath.Dir(path))
-	if err != nil || uint64(needBytes) <= disk.AvailBytes {
+	diskUsage, err := disk.Usage(vfs.Default, filepath.Dir(path))
+	if err != nil || uint64(needBytes) <= diskUsage.AvailBytes {
 		return nil // if the free space is unknown, the write reports a full disk
 	}
 	return fmt.Errorf("not enough disk space in %s: %d bytes required, %d available: free up "+
-		"space, or specify another path", filepath.Dir(path), needBytes, disk.AvailBytes)
+		"space, or specify another path", filepath.Dir(path), needBytes, diskUsage.AvailBytes)
 }
 
 // Open opens a snapshot file. The returned function closes it.

@@ -62,6 +62,6 @@ func CheckCreate(fs vfs.FS, dir string) error {
 
 // IsFull reports whether the disk of dir is known to lack the space for a segment of the Raft log.
 func IsFull(fs vfs.FS, dir string) bool {
-	disk, err := disk.Usage(fs, dir)
-	return err == nil && disk.AvailBytes < minStartBytes
+	usage, err := disk.Usage(fs, dir)
+	return err == nil && usage.AvailBytes < minStartBytes
 }

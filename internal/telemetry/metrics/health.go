@@ -32,12 +32,12 @@ type healthCache struct {
 }
 
 // get returns the previous findings if an assessment takes long, or nil if it is the first.
-func (c *healthCache) get(member *member.Server) health.Findings {
+func (c *healthCache) get(server *member.Server) health.Findings {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.running == nil && time.Since(c.at) >= healthMaxAge {
 		c.running = make(chan struct{})
-		go c.runAssessment(member)
+		go c.runAssessment(server)
 	}
 	if done := c.running; done != nil {
 		c.mu.Unlock()
@@ -47,8 +47,8 @@ func (c *healthCache) get(member *member.Server) health.Findings {
 	return c.findings
 }
 
-func (c *healthCache) runAssessment(member *member.Server) {
-	report := member.Monitor.Health(context.Background())
+func (c *healthCache) runAssessment(server *member.Server) {
+	report := server.Monitor.Health(context.Background())
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	close(c.running)

@@ -54,8 +54,8 @@ type Sample struct {
 }
 
 // RecordHistory starts sampling a member. Services must not be called afterward.
-func (m *Metrics) RecordHistory(member *member.Server) {
-	m.wait.Go(func() { m.runHistory(member) })
+func (m *Metrics) RecordHistory(server *member.Server) {
+	m.wait.Go(func() { m.runHistory(server) })
 }
 
 // History returns the samples of the given last period, oldest first.
@@ -95,8 +95,8 @@ func (h *history) since(after int64) (out []Sample) {
 }
 
 // runHistory takes a sample at every multiple of SampleInterval.
-func (m *Metrics) runHistory(member *member.Server) {
-	before := m.read(member)
+func (m *Metrics) runHistory(server *member.Server) {
+	before := m.read(server)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -105,12 +105,12 @@ func (m *Metrics) runHistory(member *member.Server) {
 		timer.Reset(time.Until(next))
 		select {
 		case <-timer.C:
-		case <-member.Done():
+		case <-server.Done():
 			return
 		case <-m.stop:
 			return
 		}
-		now := m.read(member)
+		now := m.read(server)
 		m.history.add(sampleOf(before, now))
 		before = now
 	}
@@ -127,9 +127,9 @@ type reading struct {
 	memoryBytes   int64
 }
 
-func (m *Metrics) read(member *member.Server) *reading {
-	r := &reading{at: time.Now(), member: member.Monitor.Meter.Measure()}
-	r.leader, _ = member.Local.LeaderChanged()
+func (m *Metrics) read(server *member.Server) *reading {
+	r := &reading{at: time.Now(), member: server.Monitor.Meter.Measure()}
+	r.leader, _ = server.Local.LeaderChanged()
 	for name, counts := range map[string][]uint64{
 		"Put": r.writes[:], "DeleteRange": r.writes[:], "Txn": r.writes[:], "Range": r.reads[:],
 	} {

@@ -118,12 +118,12 @@ func newPromHistogram(name, help string, buckets []float64) prometheus.Histogram
 	})
 }
 
-// Watch adds the metrics that are read from member at scrape time.
-func (m *Metrics) Watch(member *member.Server) {
+// Watch adds the metrics that are read from a member at scrape time.
+func (m *Metrics) Watch(server *member.Server) {
 	m.member.Store(&memberCollector{
-		metrics: m, member: member, id: member.Local.ID().String(), goVersion: runtime.Version(),
+		metrics: m, member: server, id: server.Local.ID().String(), goVersion: runtime.Version(),
 	})
-	m.wait.Go(func() { m.runLeaders(member) })
+	m.wait.Go(func() { m.runLeaders(server) })
 }
 
 // Close stops the goroutines of Watch and RecordHistory. The metrics remain available.
@@ -133,17 +133,17 @@ func (m *Metrics) Close() {
 }
 
 // runLeaders counts leader changes.
-func (m *Metrics) runLeaders(member *member.Server) {
+func (m *Metrics) runLeaders(server *member.Server) {
 	var last group.MemberID
 	for {
-		leader, changed := member.Local.LeaderChanged()
+		leader, changed := server.Local.LeaderChanged()
 		if leader != 0 && leader != last {
 			m.leaders.Add(1)
 			last = leader
 		}
 		select {
 		case <-changed:
-		case <-member.Done():
+		case <-server.Done():
 			return
 		case <-m.stop:
 			return

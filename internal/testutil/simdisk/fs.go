@@ -24,7 +24,7 @@ type Options struct {
 	// LazyRemove, if set, selects files whose removal a directory sync never makes durable, so that
 	// a crash restores them. It is for programs that remove files from a background goroutine, at
 	// times that the seed does not control.
-	LazyRemove func(path string) bool
+	LazyRemove func(name string) bool
 	// LimitBytes limits the total length of all files. A write beyond it fails with ENOSPC. Zero
 	// means no limit.
 	LimitBytes int64

@@ -235,9 +235,9 @@ func (w *Writer) Entries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
 }
 
 // Append writes entries and then the hard state, which may be nil or empty. The entries replace any
-// at or after their first index. If sync is set, everything written so far is durable on return.
-func (w *Writer) Append(hard *raftpb.HardState, entries []*raftpb.Entry, sync bool) error {
-	return w.update(func() error { return w.wal.append(hard, entries, sync) })
+// at or after their first index. With mustSync, everything written so far is durable on return.
+func (w *Writer) Append(hard *raftpb.HardState, entries []*raftpb.Entry, mustSync bool) error {
+	return w.update(func() error { return w.wal.append(hard, entries, mustSync) })
 }
 
 // Directory returns a read-only view of the files. The caller must close it, and must not write to
