@@ -89,8 +89,8 @@ func (c Config) check() error {
 	}
 	if c.ElectionTimeout > 0 && c.ElectionTimeout < 2*cmp.Or(c.HeartbeatInterval,
 		member.DefaultTickInterval) {
-		return fmt.Errorf("Config.ElectionTimeout is %v, but must be at least two heartbeat "+
-			"intervals",
+		return fmt.Errorf(
+			"Config.ElectionTimeout is %v, but must be at least two heartbeat intervals",
 			c.ElectionTimeout)
 	}
 	peerURLs := c.InitialCluster[cmp.Or(c.Name, member.DefaultName)]
@@ -130,8 +130,8 @@ func (c Config) node() (*node.Config, error) {
 	// Autopilot replaces a member that has lost its data at the URLs in the member list.
 	needsOwnURL := len(c.Join) > 0 && !n.Entry.HadData && !s.Autopilot
 	if needsOwnURL && len(c.InitialCluster[s.Name]) == 0 {
-		return nil, fmt.Errorf("Config.Join requires this member's peer URL: add the name %q to "+
-			"Config.InitialCluster", s.Name)
+		return nil, fmt.Errorf("Config.Join requires this member's peer URL: "+
+			"add the name %q to Config.InitialCluster", s.Name)
 	}
 	n.HasPeers = len(c.InitialCluster) > 1 || len(c.Join) > 0
 	n.Entry = node.Entry{

@@ -90,8 +90,8 @@ func outcomeUnknown(s *status.Status) bool {
 	case codes.DeadlineExceeded, codes.Canceled, codes.Internal:
 		return true
 	case codes.Unknown: // etcd assigns no code to this rejection
-		return s.Message() != "etcdserver: re-configuration failed due to not enough started "+
-			"members"
+		return s.Message() !=
+			"etcdserver: re-configuration failed due to not enough started members"
 	case codes.Unavailable:
 		return s.Message() != "etcdserver: no leader" &&
 			s.Message() != "etcdserver: unhealthy cluster"

@@ -39,9 +39,9 @@ func (c Config) validateReplica() error {
 // validateTLS rejects security settings that would protect less than they appear to.
 func (c Config) validateTLS() error {
 	if c.Authorize != nil && c.TLS.TrustedCAFile != "" && len(c.TLS.PeerCNs) == 0 {
-		return errors.New("host: any trusted certificate could act as a member and bypass " +
-			"Config.Authorize: list the common names of the members' certificates in TLS.PeerCNs " +
-			"(--peer-cn)")
+		return errors.New("host: any trusted certificate could act as a member " +
+			"and bypass Config.Authorize: " +
+			"list the common names of the members' certificates in TLS.PeerCNs (--peer-cn)")
 	}
 	if err := cmp.Or(c.TLS.validateCertificate(), c.TLS.validatePeers()); err != nil {
 		return err
@@ -50,8 +50,8 @@ func (c Config) validateTLS() error {
 	case c.ClientTLS == nil:
 		return nil
 	case !c.hasClientPort():
-		return errors.New("host: Config.ClientTLS applies only to the clients' own port: set " +
-			"Config.ClientListen")
+		return errors.New(
+			"host: Config.ClientTLS applies only to the clients' own port: set Config.ClientListen")
 	case len(c.ClientTLS.PeerCNs) > 0:
 		return errors.New("host: members do not use the clients' port: move PeerCNs from " +
 			"Config.ClientTLS to Config.TLS")

@@ -19,13 +19,13 @@ import (
 
 func (t TLS) validatePeers() error {
 	if len(t.PeerCNs) > 0 && t.TrustedCAFile == "" {
-		return errors.New("TLS.PeerCNs is set, but client certificates are not required: set " +
-			"--trusted-ca-file")
+		return errors.New(
+			"TLS.PeerCNs is set, but client certificates are not required: set --trusted-ca-file")
 	}
 	for _, name := range t.PeerCNs {
 		if len(t.AllowedCNs) > 0 && !slices.Contains(t.AllowedCNs, name) {
-			return fmt.Errorf("TLS.PeerCNs has the name %q, which would be rejected: add it to "+
-				"--allowed-cn", name)
+			return fmt.Errorf("TLS.PeerCNs has the name %q, which would be rejected: "+
+				"add it to --allowed-cn", name)
 		}
 	}
 	return nil

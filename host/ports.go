@@ -57,8 +57,8 @@ func (m *Member) loadTLS() (own, clients *tls.Config, err error) {
 func (m *Member) listen(own, clients *tls.Config) (err error) {
 	m.port, err = m.openPort(m.cfg.Listener, m.cfg.Listen, portmux.Config{TLS: own, Mark: peerMark})
 	if err != nil {
-		return fmt.Errorf("%w: choose a different --address, or set the listen address with "+
-			"--listen", err)
+		return fmt.Errorf(
+			"%w: choose a different --address, or set the listen address with --listen", err)
 	}
 	if m.cfg.hasClientPort() {
 		m.servers.clientPort, err = m.openPort(m.cfg.ClientListener, m.cfg.ClientListen,

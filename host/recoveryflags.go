@@ -58,12 +58,12 @@ func (c *Config) AddArchiveFlags(
 	fs.Func("archive",
 		"`location` of the continuous backup: "+forms+"; use the same value on all members",
 		locationFlag(&f.location))
-	for i, flag := range []struct{ name, keeps string }{
+	for i, tier := range []struct{ name, keeps string }{
 		{"archive-all-days", "every point in time (default 7)"},
 		{"archive-daily-days", "one snapshot per day (default 31)"},
 		{"archive-weekly-days", "one snapshot per week (default 366)"},
 	} {
-		fs.Func(flag.name, "number of `days` for which the archive keeps "+flag.keeps,
+		fs.Func(tier.name, "number of `days` for which the archive keeps "+tier.keeps,
 			func(text string) error {
 				days, err := strconv.ParseUint(text, 10, 64)
 				if err != nil {
@@ -98,8 +98,8 @@ func parsePoint(text string) (archive.Point, error) {
 	if t, err := time.Parse(time.RFC3339, text); err == nil && !t.IsZero() {
 		return archive.Point{Time: t}, nil
 	}
-	return archive.Point{}, errors.New("expected an index, or a time with a zone such as " +
-		"2026-12-20T14:03:07Z")
+	return archive.Point{}, errors.New(
+		"expected an index, or a time with a zone such as 2026-12-20T14:03:07Z")
 }
 
 // openDirectoryArchive rejects a location that would silently become a local directory although it

@@ -41,8 +41,8 @@ func (c *Config) resolveWitness() (err error) {
 		return nil
 	}
 	if c.WitnessProvider == nil {
-		return errors.New("host: Config.Witness requires Config.WitnessProvider: set it to " +
-			"witness.Provider{}")
+		return errors.New(
+			"host: Config.Witness requires Config.WitnessProvider: set it to witness.Provider{}")
 	}
 	if c.Witness, err = c.WitnessProvider.Resolve(c.Witness); err != nil {
 		return fmt.Errorf("--witness: %w", err)

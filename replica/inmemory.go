@@ -290,8 +290,8 @@ func decodeMemory(r io.Reader) (group.Position, []byte, error) {
 	}
 	if string(head[:len(memoryMagic)]) != memoryMagic {
 		return none, nil,
-			fmt.Errorf("%w: starts with %q instead of %q: not a snapshot, or written by a newer "+
-				"version",
+			fmt.Errorf(
+				"%w: starts with %q instead of %q: not a snapshot, or written by a newer version",
 				group.ErrMalformed, head[:len(memoryMagic)], memoryMagic)
 	}
 	n := binary.BigEndian.Uint32(head[len(memoryMagic):])

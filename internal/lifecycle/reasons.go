@@ -29,8 +29,8 @@ func (f Founding) await(o obstacle) Plan {
 			return wait(setAsideReason, "start the other members. After set-aside, "+
 				"--initial-snapshot does not bootstrap a new cluster, because the file may be "+
 				"outdated; to restore it, set aside the data of all members, then move "+
-				filepath.Dir(f.SetAside)+" out of the data directory, and do the same on each "+
-				"member")
+				filepath.Dir(f.SetAside)+" out of the data directory, "+
+				"and do the same on each member")
 		}
 		return wait(setAsideReason,
 			"start the other members, or stop this one and restore a backup; to bootstrap a new "+
@@ -45,8 +45,8 @@ func (f Founding) await(o obstacle) Plan {
 			"have run before", autopilotQuorumRemedy)
 	case ambiguousFounders:
 		return wait("no cluster would form: "+f.Ambiguous,
-			"keep only one SRV record for each member, or use --initial-cluster, and restart the "+
-				"members")
+			"keep only one SRV record for each member, or use --initial-cluster, "+
+				"and restart the members")
 	case silentPeer:
 		remedy := "start " + f.Silent + ", or test the firewall of a running one with \"kvorum " +
 			"check network\"; to bootstrap a new cluster without them, start this member once " +

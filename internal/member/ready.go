@@ -70,8 +70,8 @@ func (s *Server) markOldCopiesSuperseded() {
 		return
 	}
 	if err := datadir.MarkSuperseded(s.cfg.FS, s.cfg.DataDir); err != nil {
-		s.cfg.Logger.Warn("failed to record that the old copies in the data directory are "+
-			"superseded", "error", err)
+		s.cfg.Logger.Warn("failed to record that the old copies "+
+			"in the data directory are superseded", "error", err)
 	}
 }
 

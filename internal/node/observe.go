@@ -35,13 +35,13 @@ func (s *starter) observeDisk(last lifecycle.Failure) {
 	var err error
 	switch {
 	case last.Err != nil && !repairs:
-		err = fmt.Errorf("%w: %w while its directory holds etcd's data, or with "+
-			"--force-new-cluster", last.Err, lifecycle.ErrNotRepaired)
+		err = fmt.Errorf("%w: %w while its directory holds etcd's data, "+
+			"or with --force-new-cluster", last.Err, lifecycle.ErrNotRepaired)
 	case last.Err != nil, repairs && disk.State == lifecycle.Damaged:
 		c.Logger.Warn("the member cannot run on its data directory", "error", disk.Err)
 		if err = datadir.CheckUsable(c.FS, c.DataDir, c.LogDir); err != nil {
-			err = usage.Errorf("%w: %w: correct that and restart the member (it stopped because: "+
-				"%w)", lifecycle.ErrNotRepaired, err, disk.Err)
+			err = usage.Errorf("%w: %w: correct that and restart the member "+
+				"(it stopped because: %w)", lifecycle.ErrNotRepaired, err, disk.Err)
 		}
 		disk.Err = openError(c.DataDir, disk.Err)
 	default:
@@ -232,8 +232,8 @@ func (s *starter) observeSlot(ctx context.Context, o *observation, cluster *boot
 	}
 	switch {
 	case s.joining != 0 && s.joining != cluster.ID:
-		c.Err = fmt.Errorf("discovered two running clusters, %x and %x at %s: correct --join or "+
-			"--discover", s.joining, cluster.ID, cluster.At)
+		c.Err = fmt.Errorf("discovered two running clusters, %x and %x at %s: "+
+			"correct --join or --discover", s.joining, cluster.ID, cluster.At)
 	case errors.Is(err, ErrBootstrapped):
 		c.Slot, s.sawUsed, s.confirmedUsed = lifecycle.Used, true, s.confirmedUsed || c.Quorum
 	case err != nil:

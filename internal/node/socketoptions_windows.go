@@ -14,7 +14,7 @@ func socketOptions(reusePort, reuseAddress bool) func(
 		return nil
 	}
 	return func(string, string, syscall.RawConn) error {
-		return errors.New("--socket-reuse-port and --socket-reuse-address are not supported on " +
-			"Windows")
+		return errors.New(
+			"--socket-reuse-port and --socket-reuse-address are not supported on Windows")
 	}
 }

@@ -125,8 +125,8 @@ func (s *starter) report(plan lifecycle.Plan) {
 		if s.hasOtherData() {
 			plan = lifecycle.Plan{
 				Action: lifecycle.Wait, Remedy: "restart the member to use that data",
-				Reason: "data was restored or mounted in the data directory after the member " +
-					"started",
+				Reason: "data was restored or mounted in the data directory " +
+					"after the member started",
 			}
 		}
 		s.listeners.serveProbes(etcdhttp.Waiting{Reason: plan.Reason, Remedy: plan.Remedy},

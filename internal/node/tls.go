@@ -79,8 +79,8 @@ func (c *Config) loadTLS(now time.Time) (clients, peers *certificates, err error
 		if peers.used() || c.dialsTLS() {
 			return nil, nil, peers.invalid(err)
 		}
-		c.Server.Logger.Warn("peer TLS settings are invalid; connections to https peers will "+
-			"fail", "error", err)
+		c.Server.Logger.Warn(
+			"peer TLS settings are invalid; connections to https peers will fail", "error", err)
 		c.Server.PeerTLS = tlsconfig.FailingClient(peers.invalid(err))
 	}
 	c.revocations.LoadExchangeTLS(peers.port())

@@ -124,8 +124,8 @@ func (s *Survey) explainTarget(c choice) error {
 			"writes, run \"kvorum set-aside %[1]s\" and retry", s.Sources[0].Location,
 			c.source.phrase())
 	case ownDirectoryIsOccupied:
-		return fmt.Errorf("%s is unusable: run \"kvorum set-aside %[1]s\" and retry, to restore "+
-			"%s", s.Sources[0].Location, c.source.phrase())
+		return fmt.Errorf("%s is unusable: run \"kvorum set-aside %[1]s\" and retry, "+
+			"to restore %s", s.Sources[0].Location, c.source.phrase())
 	}
 	return nil
 }

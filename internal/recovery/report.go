@@ -68,9 +68,9 @@ func (s *Survey) lostWrites(source *Source) (out []string) {
 			after = fmt.Sprintf("revision %d (%s)", source.Revision,
 				source.Time.UTC().Format(time.RFC3339))
 		}
-		out = append(out, fmt.Sprintf("Writes after %s that only %s received will be lost, even "+
-			"if they were acknowledged. If the data of these members still exists, start them "+
-			"instead.", after, textutil.List(missing)))
+		out = append(out, fmt.Sprintf("Writes after %s that only %s received will be lost, "+
+			"even if they were acknowledged. If the data of these members still exists, "+
+			"start them instead.", after, textutil.List(missing)))
 	}
 	return out
 }

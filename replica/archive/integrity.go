@@ -59,8 +59,8 @@ func (r *Recorder) noteLoss(cause error) {
 			cause, r.cfg.Store)
 	})
 	if !known {
-		r.cfg.Logger.Error("the archive has lost data that a restore needs; writing a new base "+
-			"snapshot", "archive", r.cfg.Store.String(), "error", cause)
+		r.cfg.Logger.Error("the archive has lost data that a restore needs; "+
+			"writing a new base snapshot", "archive", r.cfg.Store.String(), "error", cause)
 	}
 }
 

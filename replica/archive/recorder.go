@@ -260,8 +260,8 @@ func (r *Recorder) Status() Status {
 	}
 	if silent := time.Since(r.lastResponse); s.Problem == "" && s.Recording &&
 		silent > stallTimeout+r.cfg.Interval {
-		s.Problem = fmt.Sprintf("%s has not responded for %v: check that its disk or server is "+
-			"available", r.cfg.Store, silent.Round(time.Second))
+		s.Problem = fmt.Sprintf("%s has not responded for %v: "+
+			"check that its disk or server is available", r.cfg.Store, silent.Round(time.Second))
 	}
 	r.mu.Unlock()
 	s.Problem = cmp.Or(s.Problem, s.Tried.Failure())

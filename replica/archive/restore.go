@@ -137,8 +137,8 @@ func (c *Catalog) plan(p Point, read markReader) (*plan, error) {
 		first = cmp.Or(c.errGap(p), first) // first describes only the newest history
 	}
 	if r := c.lastLocked(); out == nil && r != nil {
-		return nil, fmt.Errorf("%w; it may be in a part of the archive that cannot be decrypted: "+
-			"%w", first,
+		return nil, fmt.Errorf(
+			"%w; it may be in a part of the archive that cannot be decrypted: %w", first,
 			r.locked)
 	}
 	if out == nil {

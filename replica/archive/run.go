@@ -223,8 +223,8 @@ func (r *Recorder) prepareNewHistory(ctx context.Context, c *Catalog, now end) e
 	}
 	r.noteGap(c.newest(), now.Mark)
 	if r.mayReclaim(c, now.Mark) {
-		r.cfg.Logger.Warn("taking the archive back from a cluster that was restored without a "+
-			"fence", "archive", r.cfg.Store.String(), "group", c.newest().Group)
+		r.cfg.Logger.Warn("taking the archive back from a cluster that was restored "+
+			"without a fence", "archive", r.cfg.Store.String(), "group", c.newest().Group)
 	} else if err := r.checkAbandoned(ctx, c); err != nil {
 		return err
 	}

@@ -210,9 +210,8 @@ func (w *writer) forget() {
 }
 
 // errBaseRemoved is returned when a newer writer has removed, or may remove, a snapshot's parts.
-var errBaseRemoved = errors.New("another member took over the archive and removed this " +
-	"incomplete " +
-	"base snapshot")
+var errBaseRemoved = errors.New(
+	"another member took over the archive and removed this incomplete base snapshot")
 
 // writeBase uploads view as a base snapshot. If complete is not nil, it is called just before the
 // manifest is written. On failure, writeBase removes the objects that it wrote.

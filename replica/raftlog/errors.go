@@ -39,9 +39,9 @@ var (
 
 const (
 	// These remedies end the messages of ErrDamaged, ErrNewerFormat and ErrForeign.
-	adviceDamaged = "the member cannot safely vote or serve with this log: keep the files for " +
-		"diagnosis, remove the member from the cluster and add it again with an empty data " +
-		"directory"
+	adviceDamaged = "the member cannot safely vote or serve with this log: " +
+		"keep the files for diagnosis, remove the member from the cluster and add it again " +
+		"with an empty data directory"
 	adviceNewer   = "run the version that wrote the log, or a newer one"
 	adviceForeign = "check that the data directory belongs to this member"
 )

@@ -347,8 +347,8 @@ func (c *Config) dial(peerURL string, outcome *attempt) (*grpc.ClientConn, error
 	creds := insecure.NewCredentials()
 	if u.Scheme == "https" || u.Scheme == "unixs" {
 		if c.ClientTLS == nil {
-			return nil, fmt.Errorf("peer URL %s requires TLS, but this member has no peer TLS "+
-				"configuration", u)
+			return nil, fmt.Errorf(
+				"peer URL %s requires TLS, but this member has no peer TLS configuration", u)
 		}
 		creds = credentials.NewTLS(c.ClientTLS())
 		if c.WrapTLS != nil {

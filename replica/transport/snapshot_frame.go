@@ -120,8 +120,8 @@ func (m chunkMark) encode(kind byte) []byte {
 // that type has one, and a chunk's data, which aliases b. Its errors wrap group.ErrMalformed.
 func decodeSnapshotFrame(b []byte) (kind byte, mark chunkMark, data []byte, err error) {
 	bad := func() (byte, chunkMark, []byte, error) {
-		return 0, chunkMark{}, nil, fmt.Errorf("snapshot frame: %w: invalid type or length (%d "+
-			"bytes)",
+		return 0, chunkMark{}, nil, fmt.Errorf(
+			"snapshot frame: %w: invalid type or length (%d bytes)",
 			group.ErrMalformed, len(b))
 	}
 	if len(b) == 0 {

@@ -263,8 +263,8 @@ func (s *snapshotSender) withStream(work func() error) error {
 		s.log.Warn("snapshot stream interrupted", "chunk", s.first.chunk, "error", err)
 		s.closeStream()
 		if !s.broken.IsZero() && time.Since(s.broken) >= snapshotResumeTimeout {
-			return fmt.Errorf("the snapshot stream was interrupted and did not resume within %v: "+
-				"%w",
+			return fmt.Errorf(
+				"the snapshot stream was interrupted and did not resume within %v: %w",
 				snapshotResumeTimeout, err)
 		}
 	}
@@ -278,9 +278,8 @@ func isFinal(err error) bool {
 }
 
 // errReceiverReset ends a transfer when the receiver no longer has the chunks it acknowledged.
-var errReceiverReset = errors.New("cannot resume snapshot transfer: the receiver restarted and " +
-	"lost " +
-	"the chunks it had received")
+var errReceiverReset = errors.New(
+	"cannot resume snapshot transfer: the receiver restarted and lost the chunks it had received")
 
 // connect ensures that a stream is open. For the first stream it tries each URL once. For later
 // streams it retries until snapshotResumeTimeout passes without progress.
@@ -304,8 +303,8 @@ func (s *snapshotSender) connect() error {
 		case isFinal(err), s.opened == 0 && s.tries >= urls:
 			return err
 		case s.opened > 0 && time.Since(s.broken) >= snapshotResumeTimeout:
-			return fmt.Errorf("the snapshot stream was interrupted and did not resume within %v: "+
-				"%w",
+			return fmt.Errorf(
+				"the snapshot stream was interrupted and did not resume within %v: %w",
 				snapshotResumeTimeout, err)
 		}
 	}
@@ -467,9 +466,8 @@ func (s *snapshotSender) prematureEnd() error {
 // handleAck verifies an acknowledgment and releases the chunks that it covers.
 func (s *snapshotSender) handleAck(mark chunkMark) error {
 	if mark.chunk < s.first.chunk || mark.chunk > s.next.chunk {
-		return fmt.Errorf("%w: the receiver has %d chunks, but the sender can resume only from "+
-			"chunk %d to "+
-			"%d", errReceiverReset, mark.chunk,
+		return fmt.Errorf("%w: the receiver has %d chunks, "+
+			"but the sender can resume only from chunk %d to %d", errReceiverReset, mark.chunk,
 			s.first.chunk, s.next.chunk)
 	}
 	n := int(mark.chunk - s.first.chunk)

@@ -116,8 +116,8 @@ func (l *Log) find() (end int64, err error) {
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 			return end, nil
 		case err != nil:
-			return 0, fmt.Errorf("%w: the file is corrupt or has another log class: move it "+
-				"elsewhere", err)
+			return 0, fmt.Errorf(
+				"%w: the file is corrupt or has another log class: move it elsewhere", err)
 		}
 		end += int64(size)
 	}

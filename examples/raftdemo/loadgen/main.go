@@ -50,8 +50,8 @@ func main() {
 	flag.IntVar(&o.keys, "key", 1_000_000, "number of keys")
 	flag.IntVar(&o.data, "data", 1, "size of a value: 0 for 128 bytes, 1 for 1 KB, 2 for 4 KB")
 	flag.BoolVar(&o.log, "log", true,
-		"append 1% of the first client's latencies, in nanoseconds, to Nc-latency.out for N "+
-			"clients")
+		"append 1% of the first client's latencies, in nanoseconds, "+
+			"to Nc-latency.out for N clients")
 	flag.BoolVar(&o.tcp, "tcp", false,
 		"send each command to one member over TCP, instead of to all members with UDP responses")
 	flag.Uint64Var(&o.seed, "seed", 1, "random seed for the workload")

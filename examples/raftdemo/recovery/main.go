@@ -66,8 +66,8 @@ func main() {
 func (o options) validate() error {
 	switch {
 	case o.recov == "":
-		return errors.New("-recov is missing: set it to the -hrecov address of a logger, such as " +
-			":14000")
+		return errors.New(
+			"-recov is missing: set it to the -hrecov address of a logger, such as :14000")
 	case o.p > o.n:
 		return fmt.Errorf("-p %d is after -n %d: -p is the first index and -n is the last", o.p,
 			o.n)

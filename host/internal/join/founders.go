@@ -111,15 +111,14 @@ func (j *Joiner) proposeFounders(contacts []contact) (Founders, error) {
 	}
 	// An address that does not respond may belong to a running group.
 	if failed := failures(contacts); len(f.Peers) < expect || len(failed) > 0 {
-		found := fmt.Sprintf("found %d of %d members (%s), and every address in --join must "+
-			"respond", len(f.Peers), expect, f.Names())
+		found := fmt.Sprintf("found %d of %d members (%s), "+
+			"and every address in --join must respond", len(f.Peers), expect, f.Names())
 		return f, bootstrapPending{errors.New(strings.Join(append([]string{found}, failed...),
 			"; "))}
 	}
 	if len(f.Peers) > expect {
-		return f, fmt.Errorf("found %d members (%s), but --bootstrap-expect is %d: set it to "+
-			"%[1]d "+
-			"on all members", len(f.Peers), f.Names(), expect)
+		return f, fmt.Errorf("found %d members (%s), but --bootstrap-expect is %d: "+
+			"set it to %[1]d on all members", len(f.Peers), f.Names(), expect)
 	}
 	return f, nil
 }

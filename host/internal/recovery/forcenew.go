@@ -66,9 +66,9 @@ func (j *Job) forceNewCluster(ctx context.Context) error {
 }
 
 func (j *Job) errNothingToForce() error {
-	return fmt.Errorf("%s has no data to force a new group from: check --raft_id and "+
-		"--raft_data_dir, choose another surviving member, or use --restore-snapshot instead of "+
-		"--force-new-cluster", j.Dir.Path())
+	return fmt.Errorf("%s has no data to force a new group from: "+
+		"check --raft_id and --raft_data_dir, choose another surviving member, "+
+		"or use --restore-snapshot instead of --force-new-cluster", j.Dir.Path())
 }
 
 // forceState performs the first two steps of forceNewCluster.

@@ -95,8 +95,8 @@ func (j *Job) Run(ctx context.Context) error {
 		return fmt.Errorf("cannot restore into %s, because it holds a member's data: move the "+
 			"directory away, or start without the restore flag", j.Dir.Path())
 	case id.InitialState == restoringMark:
-		return fmt.Errorf("a restore into %s did not complete: repeat the restore, or delete the "+
-			"directory", j.Dir.Path())
+		return fmt.Errorf("a restore into %s did not complete: "+
+			"repeat the restore, or delete the directory", j.Dir.Path())
 	case id.InitialState == restoredMark:
 		id.InitialState = ""
 		if err := j.Dir.Write(*id); err != nil {

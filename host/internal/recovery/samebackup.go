@@ -48,8 +48,8 @@ func (j *Job) recordBackup(r backupRecord) error {
 func (j *Job) checkSameBackup() error {
 	requested, err := j.requestedBackup()
 	if err != nil {
-		return fmt.Errorf("%w: this member was already restored, so start it without the restore "+
-			"flag", err)
+		return fmt.Errorf(
+			"%w: this member was already restored, so start it without the restore flag", err)
 	}
 	same := false
 	switch restored, err := j.recordedBackup(); {

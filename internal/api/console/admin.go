@@ -117,8 +117,8 @@ func badRequest(message string) error {
 }
 
 var errReadOnly = &rejection{http.StatusForbidden, "read_only",
-	"this member's console is read-only: use the kvorum command, or restart the member without " +
-		"--console-read-only"}
+	"this member's console is read-only: " +
+		"use the kvorum command, or restart the member without --console-read-only"}
 
 // conflicts lists the errors of actions that the cluster's current state does not allow. Other
 // errors are reported as in the REST API.
@@ -139,8 +139,8 @@ var conflicts = []struct {
 	{store.ErrMemberReplaced, "being_replaced",
 		"the member is already being replaced: start or remove its replacement"},
 	{store.ErrTooManyLearners, "too_many_learners",
-		"the cluster has the maximum number of learners: promote or remove one, or raise " +
-			"--max-learners"},
+		"the cluster has the maximum number of learners: " +
+			"promote or remove one, or raise --max-learners"},
 	{members.ErrBadTransferee, "not_voter", "only a voting member can become the leader"},
 	{members.ErrTransferTimeout, "transfer_timeout",
 		"the member did not become the leader in time: check that it is running and has caught up"},

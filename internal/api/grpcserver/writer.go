@@ -215,8 +215,8 @@ func (c *conn) queue(st *stream, b []byte, mayKeep bool) {
 	}
 	c.countQueued(st, len(b))
 	if c.queued > closeFactor*c.s.cfg.MaxQueuedBytes && c.isStalled() {
-		c.failLocked(errors.New("the client keeps sending requests but does not read the " +
-			"responses"))
+		c.failLocked(errors.New(
+			"the client keeps sending requests but does not read the responses"))
 		return
 	}
 	if mayKeep && len(st.waiting) == 0 {

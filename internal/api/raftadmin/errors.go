@@ -70,8 +70,8 @@ func (s *Service) grpcError(err error) error {
 	switch {
 	case errors.Is(err, errTooMany):
 		return status.Errorf(codes.ResourceExhausted,
-			"too many operations: %d are running or have not been forgotten; call Forget after "+
-				"Await",
+			"too many operations: %d are running or have not been forgotten; "+
+				"call Forget after Await",
 			maxOperations)
 	case errors.Is(err, errStopping):
 		return status.Error(codes.Unavailable, "raft is already shutdown")

@@ -177,8 +177,8 @@ var table = []struct {
 		store.ErrMemberExists,
 		apiError{
 			http.StatusConflict, "member_exists",
-			"a member with this ID already exists: run \"kvorum member list\" to see the IDs in " +
-				"use",
+			"a member with this ID already exists: " +
+				"run \"kvorum member list\" to see the IDs in use",
 		},
 	},
 	{
@@ -203,8 +203,8 @@ var table = []struct {
 		replica.ErrNotStarted,
 		apiError{
 			http.StatusConflict, "not_started",
-			"the change would make a member a voter before it has started: start the member and " +
-				"retry",
+			"the change would make a member a voter before it has started: " +
+				"start the member and retry",
 		},
 	},
 	{
@@ -232,16 +232,16 @@ var table = []struct {
 		request.ErrRequestTooLarge,
 		apiError{
 			http.StatusRequestEntityTooLarge, "too_large",
-			"the request is too large: split the value, or start the members with a larger " +
-				"--max-request-bytes",
+			"the request is too large: " +
+				"split the value, or start the members with a larger --max-request-bytes",
 		},
 	},
 	{
 		replica.ErrTooLarge,
 		apiError{
 			http.StatusRequestEntityTooLarge, "too_large",
-			"the request is too large: split the value, or start the members with a larger " +
-				"--max-request-bytes",
+			"the request is too large: " +
+				"split the value, or start the members with a larger --max-request-bytes",
 		},
 	},
 	{
@@ -275,8 +275,8 @@ var table = []struct {
 		store.ErrFeatureLevel,
 		apiError{
 			http.StatusConflict, "feature_level",
-			store.ErrFeatureLevel.Error() + ": upgrade all members and run them without " +
-				"--hold-upgrade",
+			store.ErrFeatureLevel.Error() +
+				": upgrade all members and run them without --hold-upgrade",
 		},
 	},
 	{

@@ -272,8 +272,8 @@ func (c *call) get() error {
 
 func (c *call) put() error {
 	if c.prefix || c.rev != 0 || c.limit != 0 || c.stale || c.follow {
-		return badRequest("PUT writes one key and does not accept prefix, rev, limit, stale or " +
-			"watch")
+		return badRequest(
+			"PUT writes one key and does not accept prefix, rev, limit, stale or watch")
 	}
 	value, err := readBody(c.ResponseWriter, c.request, c.member)
 	if err != nil {

@@ -37,6 +37,6 @@ func (h Holdings) Check(cluster *history.History) error {
 	default:
 		return nil
 	}
-	return fmt.Errorf("%w: %s. Its files are unchanged: decide which data to keep with \"kvorum "+
-		"conflict\"", ErrUnproven, why)
+	return fmt.Errorf("%w: %s. Its files are unchanged: "+
+		"decide which data to keep with \"kvorum conflict\"", ErrUnproven, why)
 }

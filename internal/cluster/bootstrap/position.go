@@ -98,8 +98,8 @@ func (a PeerClient) Position(ctx context.Context, at Address) (p LogPosition, er
 			errors.ErrUnsupported)
 	}
 	if err == nil && (status != http.StatusOK || p.Member == 0) {
-		err = fmt.Errorf("no log position in the response (status %d): the member is still "+
-			"starting", status)
+		err = fmt.Errorf(
+			"no log position in the response (status %d): the member is still starting", status)
 	}
 	return p, err
 }

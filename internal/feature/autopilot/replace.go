@@ -109,13 +109,13 @@ func (c Cluster) Plan(
 // checkIdentity rejects a process that was started with wrong flags or without its disk.
 func (c Cluster) checkIdentity(old store.Member, r bootstrap.RepairRequest) error {
 	mismatch := func(format string, args ...any) error {
-		return fmt.Errorf("%w: %s; or, if the change is intended, run \"kvorum member replace %s "+
-			"%s\"", ErrMismatch, fmt.Sprintf(format, args...), old.ID,
+		return fmt.Errorf("%w: %s; or, if the change is intended, run "+
+			"\"kvorum member replace %s %s\"", ErrMismatch, fmt.Sprintf(format, args...), old.ID,
 			strings.Join(old.PeerURLs, ","))
 	}
 	if r.Cluster != 0 && r.Cluster != c.ID {
-		return fmt.Errorf("%w: its data directory belongs to cluster %x, not to %x: correct "+
-			"--data-dir", ErrMismatch, r.Cluster, c.ID)
+		return fmt.Errorf("%w: its data directory belongs to cluster %x, "+
+			"not to %x: correct --data-dir", ErrMismatch, r.Cluster, c.ID)
 	}
 	if _, other := c.Table.Lookup(r.Member); other && r.Member != old.ID &&
 		r.Member != old.Replaces {

@@ -75,8 +75,8 @@ type Archiver struct {
 // Start is the Archiver's supervisor.Component.
 func (a *Archiver) Start(tasks *supervisor.Supervisor) {
 	if a.member.Rehearsal() {
-		a.member.Local.Logger.Warn("ignoring --archive, because this cluster was restored as a " +
-			"rehearsal")
+		a.member.Local.Logger.Warn(
+			"ignoring --archive, because this cluster was restored as a rehearsal")
 		return
 	}
 	if a.isFollowing() {

@@ -73,8 +73,8 @@ func (c *catalog) restoreDrains(ctx context.Context) error {
 		case quorum.Reached(informed, len(machines), false):
 			return drainedRecord, c.drainRecord(c.ownDrains), nil
 		case !quorum.Reached(informed+unknown, len(machines), false):
-			c.log.Warn("keeping the catalog's drained machines; repeat any drain that is still "+
-				"needed", "catalog", c.drains.Machines, "local", c.ownDrains.Machines)
+			c.log.Warn("keeping the catalog's drained machines; repeat any drain "+
+				"that is still needed", "catalog", c.drains.Machines, "local", c.ownDrains.Machines)
 			defer c.publishLocked()
 			return 0, nil, c.keepDrainsLocked()
 		}

@@ -419,8 +419,8 @@ func (v *view) rival(e *Entry) (*Entry, error) {
 		} {
 			for _, name := range names[0] {
 				if slices.Contains(names[1], name) {
-					return other, exists("the name %q selects logical cluster %s: choose another "+
-						"one", name, other.Name)
+					return other, exists("the name %q selects logical cluster %s: "+
+						"choose another one", name, other.Name)
 				}
 			}
 		}

@@ -207,8 +207,8 @@ func (h *hosted) problems() (all []string) {
 		all = append(all, err.Error())
 	}
 	for _, path := range paths {
-		all = append(all, fmt.Sprintf("%s belongs to no logical cluster: delete it if it is not "+
-			"needed", path))
+		all = append(all, fmt.Sprintf(
+			"%s belongs to no logical cluster: delete it if it is not needed", path))
 	}
 	slices.Sort(all)
 	return all[:min(len(all), maxProblems)]

@@ -124,8 +124,8 @@ func (p Target) startNew() error {
 		return p.migrate()
 	case l.hasData():
 		return fmt.Errorf("data directory %s: %w: %s is missing, but etcd's other files exist "+
-			"in %s or %s: restore the database; or, to start without the data, move those files "+
-			"away", p.DataDir, datadir.ErrForeign, live.database(), live.snap, live.wal)
+			"in %s or %s: restore the database; or, to start without the data, move "+
+			"those files away", p.DataDir, datadir.ErrForeign, live.database(), live.snap, live.wal)
 	}
 	if err := live.checkNoStrays(p.DataDir, l); err != nil {
 		return err

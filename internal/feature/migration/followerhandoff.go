@@ -42,8 +42,8 @@ func (m *Follower) cutOver(c *followerCore) (err error) {
 		m.leaving.Store(false)
 		return fmt.Errorf("failed to cut over from etcd: %w", err)
 	}
-	m.cfg.Target.Logger.Info("cutover from etcd completed; etcd can no longer start on this data "+
-		"directory", "term", uint64(c.term()), "applied-index", uint64(c.applied.Index),
+	m.cfg.Target.Logger.Info("cutover from etcd completed; etcd can no longer start on "+
+		"this data directory", "term", uint64(c.term()), "applied-index", uint64(c.applied.Index),
 		"took", time.Since(began).String())
 	return ErrCutOver
 }

@@ -26,8 +26,8 @@ func Forget(fs vfs.FS, path string, force bool) (sizeBytes int64, err error) {
 	id, err := datadir.ReadIdentity(fs, path)
 	switch unmigrated := errors.Is(err, datadir.ErrForeign) || err == nil && !id.Complete; {
 	case unmigrated && HasEtcdData(fs, path):
-		return 0, usage.Errorf("%s belongs to etcd and has not been migrated: start Kvorum on it "+
-			"first", path)
+		return 0, usage.Errorf(
+			"%s belongs to etcd and has not been migrated: start Kvorum on it first", path)
 	case unmigrated:
 		return 0, usage.Errorf("%s contains no etcd files", path)
 	case err != nil:

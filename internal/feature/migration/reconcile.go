@@ -157,10 +157,10 @@ func (p Target) nestAndRetire(dir *datadir.Dir, id datadir.Identity) error {
 
 func (p Target) errConflict(dir *datadir.Dir, live etcdFiles) error {
 	away := live.snap + "/db, *.snap and *.snap.db and " + live.wal + "/0*.wal"
-	return fmt.Errorf("data directory %s: %w (IDENTITY in %s): etcd has run on it, or a backup "+
-		"was moved in. To continue with etcd's data, run \"kvorum rollback-to-etcd %s\" for "+
-		"every member and start them again; to continue with Kvorum's data, move %s out of the "+
-		"directory", p.DataDir, ErrEtcdRan, datadir.Home(p.FS, dir.Path()), p.DataDir, away)
+	return fmt.Errorf("data directory %s: %w (IDENTITY in %s): etcd has run on it, or "+
+		"a backup was moved in. To continue with etcd's data, run \"kvorum rollback-to-etcd %s\" "+
+		"for every member and start them again; to continue with Kvorum's data, move %s out "+
+		"of the directory", p.DataDir, ErrEtcdRan, datadir.Home(p.FS, dir.Path()), p.DataDir, away)
 }
 
 func errRollingBack(path string) error {

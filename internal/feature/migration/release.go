@@ -155,9 +155,9 @@ func (m *Migrator) IsUnguardedWrite(req proto.Message) bool {
 func (m *Migrator) LogEtcdRelease() {
 	cluster, kept := m.keptVersion()
 	if m.ignoresEtcdVersion(cluster) {
-		m.cfg.Logger.Warn("--etcd-version does not select the cluster version: it takes a release "+
-			"such as 3.5.21, and must be set on all members when the cluster is bootstrapped or "+
-			"restored", "etcd-version", m.cfg.EtcdVersion,
+		m.cfg.Logger.Warn("--etcd-version does not select the cluster version: "+
+			"it takes a release such as 3.5.21, and must be set on all members when the cluster "+
+			"is bootstrapped or restored", "etcd-version", m.cfg.EtcdVersion,
 			"cluster-version", cluster.MajorMinor().String())
 	}
 	switch release := m.etcdRelease(); {

@@ -27,8 +27,8 @@ const (
 
 // ErrNotLeader is returned by an Expirer that has not been started or is still loading the leases.
 // Another member may be the leader.
-var ErrNotLeader = errors.New("this member does not track lease expiration: it is not the active " +
-	"leader")
+var ErrNotLeader = errors.New(
+	"this member does not track lease expiration: it is not the active leader")
 
 // Expirer tracks the deadlines of all leases during one leader's term. Use NewExpirer to create
 // one.

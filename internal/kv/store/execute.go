@@ -156,8 +156,8 @@ func (a *applier) endCommand(i int, err error, hashBefore uint64) error {
 	case rejected:
 		a.rejected = appendRejection(a.rejected, index, Rejection{i, err})
 	case rejectedAfterWrite:
-		return assert.Failed("command %d of entry %d changed no data before it was rejected with "+
-			"%q", i, index, err)
+		return assert.Failed(
+			"command %d of entry %d changed no data before it was rejected with %q", i, index, err)
 	case failed:
 		return fmt.Errorf("failed to apply command %d of entry %d: %w", i, index, err)
 	}

@@ -92,9 +92,9 @@ var (
 )
 
 // ErrRevisionTooLarge is the Response.Reason of a watcher that exceeded Options.RevisionBytes.
-var ErrRevisionTooLarge = errors.New("the events of one revision are too large for this member's " +
-	"memory budget: read the keys again and watch from the revision of that read, or raise " +
-	"--memory-budget")
+var ErrRevisionTooLarge = errors.New("the events " +
+	"of one revision are too large for this member's memory budget: " +
+	"read the keys again and watch from the revision of that read, or raise --memory-budget")
 
 // Hub receives key changes and tracks all watchers. It implements store.Observer.
 type Hub struct {

@@ -278,9 +278,9 @@ func (h *Handshaker) mismatchRemedy(other string, mine, theirs initialState) str
 			"member with a new --initial-cluster-token", h.Local.Name(),
 			describePoint(mine.clusters), other, describePoint(theirs.clusters), dir)
 	case h.restored != nil:
-		return fmt.Sprintf("%s. All members must be restored from the same snapshot file: run "+
-			"\"kvorum set-aside %s\", restore the file of member %s on this member, and start it "+
-			"again", differ, dir, other)
+		return fmt.Sprintf("%s. All members must be restored from the same snapshot file: "+
+			"run \"kvorum set-aside %s\", restore the file of member %s on this member, "+
+			"and start it again", differ, dir, other)
 	case !theirs.running:
 		return fmt.Sprintf("%s. Nothing has been written yet. Decide which restore point is "+
 			"correct; it may be this member's. On each member that differs from it, stop the "+
@@ -291,9 +291,9 @@ func (h *Handshaker) mismatchRemedy(other string, mine, theirs initialState) str
 			"file instead of running a restore command", differ, dir)
 	case mine.describe() != "empty":
 		return fmt.Sprintf("%s, and that cluster is already running without this member's keys. "+
-			"Keep %s, which holds them. To build a cluster with these keys, stop all members and "+
-			"restore the same backup on each, after \"kvorum set-aside DIR\" and with a new "+
-			"--initial-cluster-token", differ, dir)
+			"Keep %s, which holds them. To build a cluster with these keys, "+
+			"stop all members and restore the same backup on each, "+
+			"after \"kvorum set-aside DIR\" and with a new --initial-cluster-token", differ, dir)
 	}
 	return fmt.Sprintf("%s, and that cluster is already running. If it was restored from a "+
 		"backup, restore the same backup on this member, with --initial-snapshot if the other "+

@@ -30,8 +30,8 @@ func (c *Config) isEmpty(name string) bool {
 func (s *builder) checkEmpty() error {
 	for _, name := range keysOf(s.flags.empty) {
 		if s.flags.isEmpty(name) && s.requiresValue(name) && !s.forCommand {
-			return usage.Errorf("%s is empty: specify a value or, to run without it, remove the "+
-				"setting", s.flags.empty[name])
+			return usage.Errorf("%s is empty: specify a value or, to run without it, "+
+				"remove the setting", s.flags.empty[name])
 		}
 	}
 	return nil

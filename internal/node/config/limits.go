@@ -81,8 +81,8 @@ func (c *Config) checkLimits() error {
 		return usage.Errorf("invalid --bcrypt-cost %d: must be at most %d",
 			c.Number("bcrypt-cost"), maxBcryptCost)
 	case c.Duration("remove-dead-after") < 0:
-		return usage.Errorf("invalid --remove-dead-after %v: use at least 10s, or 0s to disable "+
-			"it", c.Duration("remove-dead-after"))
+		return usage.Errorf("invalid --remove-dead-after %v: "+
+			"use at least 10s, or 0s to disable it", c.Duration("remove-dead-after"))
 	}
 	return cmp.Or(c.checkValidity(), c.checkEtcdVersion())
 }

@@ -19,8 +19,8 @@ func (s *builder) addMachine() error {
 			"underscores, dots, colons and slashes", s.Zone)
 	}
 	if s.ReserveQuotas && s.Server.Tuning.QuotaBytes < 0 {
-		return usage.Errorf("--reserve-quotas requires a default quota: remove the negative " +
-			"--quota-backend-bytes")
+		return usage.Errorf(
+			"--reserve-quotas requires a default quota: remove the negative --quota-backend-bytes")
 	}
 	switch {
 	case s.RebuildAfter == 0:

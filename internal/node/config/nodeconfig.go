@@ -428,8 +428,8 @@ func (s *builder) advertisedClients() ([]string, error) {
 		return urls, err
 	case f.Dialect() == Etcd:
 		return nil,
-			usage.Errorf("--advertise-client-urls is required when --listen-client-urls is set " +
-				"explicitly")
+			usage.Errorf(
+				"--advertise-client-urls is required when --listen-client-urls is set explicitly")
 	}
 	return s.asAdvertised("advertise-client-urls", s.Clients)
 }

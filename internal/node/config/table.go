@@ -29,8 +29,8 @@ var table = []Flag{
 	},
 	{
 		Name: "data-dir", Group: Member, Common: true, traits: isPath,
-		Help: "Path to the data directory (default NAME.kvorum for kvorum serve, NAME.etcd for " +
-			"etcd)",
+		Help: "Path to the data directory (default NAME.kvorum for kvorum serve, " +
+			"NAME.etcd for etcd)",
 		field: func(c *node.Config) any { return &c.Server.DataDir },
 	},
 	{Name: "wal-dir", Group: Member, traits: embeddable | isPath,
@@ -122,8 +122,8 @@ var table = []Flag{
 	{
 		Name: "max-concurrent-streams", Kind: Uint32, Group: Member, Default: "4294967295",
 		traits: embeddable | uniform,
-		Help: "Maximum number of concurrent streams per client connection (Kvorum caps it at " +
-			"65536)",
+		Help: "Maximum number of concurrent streams per client connection " +
+			"(Kvorum caps it at 65536)",
 	},
 	{
 		Name: "grpc-keepalive-min-time", Kind: Duration, Group: Member, Default: "5s",
@@ -195,8 +195,8 @@ var table = []Flag{
 	{
 		Name: "initial-cluster-state", Group: Clustering, Default: "new",
 		Choices: []string{"new", "existing"}, Common: true,
-		Help: "Initial cluster state: new, or existing for a member that was added to a running " +
-			"cluster",
+		Help: "Initial cluster state: " +
+			"new, or existing for a member that was added to a running cluster",
 	},
 	{
 		Name: "initial-cluster-token", Group: Clustering, Default: "etcd-cluster", Common: true,
@@ -210,8 +210,8 @@ var table = []Flag{
 		Help: "Client URLs of this member to advertise to clients",
 	},
 	{Name: "discovery-token", Group: Clustering, traits: hidden,
-		Help: "Token of the new cluster in the discovery service; replaces " +
-			"--initial-cluster-token"},
+		Help: "Token of the new cluster in the discovery service; " +
+			"replaces --initial-cluster-token"},
 	{Name: "discovery-endpoints", Kind: List, Group: Clustering,
 		Help: "Client addresses of the discovery service, a cluster in which the members of a " +
 			"new cluster register"},
@@ -269,9 +269,9 @@ var table = []Flag{
 	},
 	{Name: "auto-compaction-retention", Group: Clustering, Default: "0", Common: true,
 		traits: embeddable | uniform,
-		Help: "History that automatic compaction keeps: a duration (a bare number means hours) " +
-			"or a number of revisions, depending on --auto-compaction-mode (0: no automatic " +
-			"compaction)"},
+		Help: "History that automatic compaction keeps: " +
+			"a duration (a bare number means hours) or a number of revisions, " +
+			"depending on --auto-compaction-mode (0: no automatic compaction)"},
 	{
 		Name: "auto-compaction-mode", Group: Clustering, Default: "periodic",
 		Choices: []string{"periodic", "revision"}, CheckedLate: true, Common: true,
@@ -305,8 +305,8 @@ var table = []Flag{
 	{
 		Name: "trusted-ca-file", Group: Security, Common: true,
 		traits: isPath | protects | needsTLS | restricts,
-		Help: "CA certificate file for verifying clients; setting it makes client certificates " +
-			"mandatory",
+		Help: "CA certificate file for verifying clients; " +
+			"setting it makes client certificates mandatory",
 		field: func(c *node.Config) any { return &c.ClientTLS.Options.TrustedCAFile },
 	},
 	{
@@ -371,8 +371,8 @@ var table = []Flag{
 	},
 	{
 		Name: "peer-client-cert-file", Group: Security, traits: isPath | forPeers,
-		Help: "TLS client certificate file for connections to other members (default " +
-			"--peer-cert-file)",
+		Help: "TLS client certificate file for connections " +
+			"to other members (default --peer-cert-file)",
 		field: func(c *node.Config) any { return &c.PeerTLS.Options.ClientCertFile },
 	},
 	{
@@ -458,8 +458,8 @@ var table = []Flag{
 	{
 		Name: "metrics", Group: Monitoring, Default: "basic",
 		Choices: []string{"basic", "extensive"}, Lenient: true, traits: embeddable | uniform,
-		Help: "Level of detail of the metrics: basic, or extensive to add a histogram for every " +
-			"RPC",
+		Help: "Level of detail of the metrics: " +
+			"basic, or extensive to add a histogram for every RPC",
 	},
 	{
 		Name: "listen-metrics-urls", Kind: URLs, Group: Monitoring, Common: true, traits: isListener,
@@ -531,8 +531,8 @@ var table = []Flag{
 	{
 		Name: "corrupt-check-time", Kind: Duration, Group: Features, Default: "0s",
 		traits: embeddable | uniform,
-		Help: "Interval between corruption checks that compare the members' entire databases (0: " +
-			"disabled)",
+		Help: "Interval between corruption checks " +
+			"that compare the members' entire databases (0: disabled)",
 		field: func(c *node.Config) any { return &c.Server.CorruptCheckTime },
 	},
 	{
@@ -559,8 +559,8 @@ var table = []Flag{
 	{
 		Name: "watch-progress-notify-interval", Kind: Duration, Group: Features, Default: "0s",
 		traits: embeddable | uniform | anyDuration,
-		Help: "Interval between progress notifications for watches that request them (0s: 10 " +
-			"minutes)",
+		Help: "Interval between progress notifications for watches that request them " +
+			"(0s: 10 minutes)",
 		field: func(c *node.Config) any { return &c.Server.WatchProgressInterval },
 	},
 	{
@@ -630,8 +630,8 @@ var table = []Flag{
 			"--initial-cluster and discovery"},
 	{
 		Name: "join-user", Kind: Secret, Group: Own,
-		Help: "NAME:PASSWORD of the root user, for --join and --discover if authentication is " +
-			"enabled",
+		Help: "NAME:PASSWORD of the root user, " +
+			"for --join and --discover if authentication is enabled",
 	},
 	{
 		Name: "learner", Kind: Bool, Group: Own, Default: "false", NoEtcdVariable: true,
@@ -806,8 +806,7 @@ var table = []Flag{
 	},
 	{
 		Name: "audit-log-reads", Kind: List, Group: Own, traits: embeddable | protects | cumulative,
-		Help: "Key prefixes whose reads are also recorded in the audit log, or * for all " +
-			"keys",
+		Help: "Key prefixes whose reads are also recorded in the audit log, or * for all keys",
 	},
 	{
 		Name: "audit-log-max-size", Kind: Text, Group: Own, Default: "100MiB",
@@ -872,16 +871,15 @@ var table = []Flag{
 	{
 		Name: "remove-dead-after", Kind: Duration, Group: Own, Default: "0s",
 		traits: embeddable | uniform,
-		Help: "Automatically remove a voting member that has been unreachable from the leader " +
-			"for this long, provided that all other members are reachable; at least 10s (0s: " +
-			"disabled)",
+		Help: "Automatically remove a voting member that has been unreachable " +
+			"from the leader for this long, provided that all other members are reachable; " +
+			"at least 10s (0s: disabled)",
 		field: func(c *node.Config) any { return &c.Server.RemoveDeadAfter },
 	},
 	{
 		Name: "remove-dead-floor", Kind: Uint, Group: Own, Default: "3",
 		traits: embeddable | uniform,
-		Help: "Minimum number of voting members that --remove-dead-after leaves in the " +
-			"cluster",
+		Help: "Minimum number of voting members that --remove-dead-after leaves in the cluster",
 		field: func(c *node.Config) any { return &c.Server.RemoveDeadFloor },
 	},
 	{Name: "transport", Group: Own, Default: "native", Choices: []string{"native", "grpc-go"},

@@ -48,8 +48,8 @@ func (s *budgetSource) first() int64 {
 	var err error
 	s.limit, err = s.cgroup.Limit(s.root)
 	if err != nil && s.requested == config.MemoryBudgetAuto {
-		s.log.Warn("failed to determine the container's memory limit; running without a memory "+
-			"budget", "error", err, "advice", "set --memory-budget to a size, or to off")
+		s.log.Warn("failed to determine the container's memory limit; running without "+
+			"a memory budget", "error", err, "advice", "set --memory-budget to a size, or to off")
 	}
 	return s.choose()
 }

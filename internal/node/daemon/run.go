@@ -118,8 +118,8 @@ func openMember(ctx context.Context, cfg node.Config, last lifecycle.Failure) (*
 	}
 	opened := make(chan outcome, 1)
 	go func() {
-		member, err := node.Reopen(ctx, cfg, last)
-		opened <- outcome{member, err}
+		n, err := node.Reopen(ctx, cfg, last)
+		opened <- outcome{n, err}
 	}()
 	var timeout <-chan time.Time
 	end := ctx.Done()

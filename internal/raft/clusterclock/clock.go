@@ -136,8 +136,8 @@ func (c *Clock) check(ctx context.Context, onlyIfNeeded bool) error {
 	}
 	c.last.Store(next)
 	if next.isWrong() && (last == nil || !last.isWrong()) {
-		c.cfg.Logger.Warn("the system clock differs from those of other members; using theirs for "+
-			"timestamps", "clock-drift", (-next.correction).Round(time.Second).String(),
+		c.cfg.Logger.Warn("the system clock differs from those of other members; using "+
+			"theirs for timestamps", "clock-drift", (-next.correction).Round(time.Second).String(),
 			"hint", "check the time synchronization (NTP)")
 	}
 	return nil

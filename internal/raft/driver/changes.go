@@ -58,8 +58,8 @@ func (m *Member) CheckChange(
 	pos := m.applier.Position()
 	switch {
 	case pos.Index == 0:
-		return r, pos.Config, fmt.Errorf("%w: this member has not received its initial snapshot "+
-			"yet", ErrNotSent)
+		return r, pos.Config, fmt.Errorf(
+			"%w: this member has not received its initial snapshot yet", ErrNotSent)
 	case pos.Config.IsJoint():
 		return r, pos.Config, group.ErrReconfiguring
 	case r.If == 0:

@@ -57,8 +57,8 @@ func (c *Conflict) Related() bool {
 // Cause explains how the conflict can have come about.
 func (c *Conflict) Cause() string {
 	if shared := c.Local.Shared(c.Remote); shared != 0 {
-		return fmt.Sprintf("they diverged after index %d, as happens if a disk is reverted or "+
-			"copied", shared)
+		return fmt.Sprintf(
+			"they diverged after index %d, as happens if a disk is reverted or copied", shared)
 	}
 	if c.Related() {
 		return "they belong to separate installations, or a disk was reverted or copied"

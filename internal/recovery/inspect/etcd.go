@@ -128,7 +128,7 @@ func (r *EtcdReport) Print(out io.Writer) {
 	}
 	if len(r.Damage) == 0 {
 		fmt.Fprintln(out,
-			"No problems found. Kvorum migrates this directory when it is started with etcd's "+
-				"flags.")
+			"No problems found. "+
+				"Kvorum migrates this directory when it is started with etcd's flags.")
 	}
 }

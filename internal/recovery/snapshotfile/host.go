@@ -73,8 +73,8 @@ func SaveHost(
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	late := time.AfterFunc(timeout, func() {
-		cancel(fmt.Errorf("no data within %v: check that the group has a quorum, or increase "+
-			"--timeout", timeout))
+		cancel(fmt.Errorf(
+			"no data within %v: check that the group has a quorum, or increase --timeout", timeout))
 	})
 	defer late.Stop()
 	kept, err := replace(path, func(f *os.File) error {

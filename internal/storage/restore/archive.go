@@ -165,9 +165,9 @@ func (a *Archive) Load(ctx context.Context, opts store.Options) (*Loaded, error)
 }
 
 func unknownChanges(err error) string {
-	return fmt.Sprintf("the restore may leave out later changes of users, roles and logical "+
-		"clusters, because the latest state is not usable (%s): check them before you admit "+
-		"clients", textutil.OneLine(err.Error()))
+	return fmt.Sprintf("the restore may leave out later changes of users, "+
+		"roles and logical clusters, because the latest state is not usable (%s): "+
+		"check them before you admit clients", textutil.OneLine(err.Error()))
 }
 
 // cluster returns the ID of the cluster whose state was last replayed, or 0 if it is unknown.

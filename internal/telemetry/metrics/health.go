@@ -73,8 +73,8 @@ func (s sender) findings(all health.Findings, self string) {
 		counts[labels{string(f.Code), string(f.Severity), string(f.Scope), f.Cluster, f.Member}]++
 	}
 	for l, n := range counts {
-		s.gauge(findingMetric, "Number of health findings in the cluster and its logical "+
-			"clusters.", n, "code", l.code, "severity", l.severity, "scope", l.scope,
+		s.gauge(findingMetric, "Number of health findings in the cluster and "+
+			"its logical clusters.", n, "code", l.code, "severity", l.severity, "scope", l.scope,
 			"logical_cluster", l.cluster, "member", l.member,
 			"local", fmt.Sprint(l.member == self))
 	}

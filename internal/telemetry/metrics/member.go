@@ -110,8 +110,8 @@ func (c *memberCollector) collectStore(s sender, n monitor.Measurements) {
 	s.gauge("etcd_mvcc_db_total_size_in_bytes",
 		"Logical database size in bytes, as counted by the quota.", float64(n.SizeBytes))
 	s.gauge("etcd_mvcc_db_total_size_in_use_in_bytes",
-		"Logical database size in bytes. Equal to the total size, because there is no "+
-			"fragmentation.", float64(n.SizeBytes))
+		"Logical database size in bytes. "+
+			"Equal to the total size, because there is no fragmentation.", float64(n.SizeBytes))
 	s.counter("etcd_mvcc_put_total", "Number of puts applied on this member.", n.Puts)
 	s.counter("etcd_mvcc_delete_total", "Number of deletes applied on this member.", n.Deletes)
 	s.counter("etcd_mvcc_range_total", "Number of ranges served by this member.", n.Ranges)
@@ -139,8 +139,8 @@ func (c *memberCollector) collectStore(s sender, n monitor.Measurements) {
 	s.counter("etcd_debugging_server_lease_expired_total",
 		"Number of leases expired by this member as the leader.", n.LeasesExpired)
 	s.gauge("kvorum_force_new_cluster",
-		"1 if this member is running with --force-new-cluster, which should be removed after "+
-			"recovery.", boolValue(n.Forced))
+		"1 if this member is running with --force-new-cluster, "+
+			"which should be removed after recovery.", boolValue(n.Forced))
 	s.counter("etcd_debugging_mvcc_db_compaction_keys_total",
 		"Number of key revisions removed by compaction.", n.Pruned)
 	s.gauge("etcd_debugging_mvcc_pending_events_total",

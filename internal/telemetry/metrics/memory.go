@@ -19,8 +19,8 @@ func (c *memberCollector) collectMemory(s sender) {
 			float64(part.Bytes), "component", part.Name)
 	}
 	s.gauge("kvorum_memory_pressure",
-		"Stage of memory pressure: 0 normal, 1 shrinking caches, 2 delaying writes, 3 rejecting "+
-			"writes.", float64(a.Pressure()))
+		"Stage of memory pressure: 0 normal, 1 shrinking caches, 2 delaying writes, "+
+			"3 rejecting writes.", float64(a.Pressure()))
 	s.counter("kvorum_memory_delayed_writes_total",
 		"Number of writes delayed by memory pressure.", n.DelayedWrites)
 	s.counter("kvorum_memory_rejected_writes_total",

@@ -46,8 +46,8 @@ type Tracing struct{ provider *trace.TracerProvider }
 // New starts tracing. The collector does not have to be reachable yet.
 func New(ctx context.Context, cfg Config) (*Tracing, error) {
 	if cfg.PerMillion < 0 || cfg.PerMillion > MaxPerMillion {
-		return nil, fmt.Errorf("invalid trace sampling rate of %d per million: must be from 0 to "+
-			"%d", cfg.PerMillion,
+		return nil, fmt.Errorf(
+			"invalid trace sampling rate of %d per million: must be from 0 to %d", cfg.PerMillion,
 			MaxPerMillion)
 	}
 	if cfg.exporter == nil {

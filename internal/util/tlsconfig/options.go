@@ -100,8 +100,8 @@ func (o Options) Check() error {
 			"certificate file is %q and the key file is %q", ErrOptions, o.ClientCertFile,
 			o.ClientKeyFile)
 	case len(o.AllowedCNs) > 0 && len(o.AllowedHostnames) > 0:
-		return fmt.Errorf("%w: allowed common names (%q) and allowed hostnames (%q) are mutually "+
-			"exclusive", ErrOptions, o.AllowedCNs, o.AllowedHostnames)
+		return fmt.Errorf("%w: allowed common names (%q) and allowed hostnames "+
+			"(%q) are mutually exclusive", ErrOptions, o.AllowedCNs, o.AllowedHostnames)
 	}
 	_, err := cipherSuites(o.CipherSuites)
 	return err

@@ -75,8 +75,8 @@ func withEncryption(store archive.Store, keyFile string) (archive.Store, error) 
 	}
 	s := &encryptedStore{Store: store, rejectsPlain: file.RejectsPlain}
 	if s.identities, err = age.ParseIdentities(strings.NewReader(file.Text)); err != nil {
-		return nil, fmt.Errorf("key file %s: %w: expected one secret key per line, as written by "+
-			"age-keygen", keyFile, err)
+		return nil, fmt.Errorf("key file %s: %w: expected one secret key per line, "+
+			"as written by age-keygen", keyFile, err)
 	}
 	active, err := age.ParseIdentities(strings.NewReader(strings.Join(file.Active, "\n")))
 	if err != nil { // the keys are valid, so none is left

@@ -95,8 +95,8 @@ var pathMistakes = []struct {
 	{
 		// host:/export, remote:bucket, //host/share, \\host\share
 		textutil.Regexp(`^[^/]*:|^//|^\\\\`),
-		"looks like a remote location: mount it and specify the mount point, or write " +
-			"s3://BUCKET/PREFIX",
+		"looks like a remote location: mount it and specify the mount point, " +
+			"or write s3://BUCKET/PREFIX",
 	},
 }
 

@@ -104,8 +104,8 @@ func explainConnection(err error) error {
 		return fmt.Errorf("%w: set AWS_CA_BUNDLE to a PEM file with the CA certificate", err)
 	}
 	if _, ok := errors.AsType[x509.HostnameError](err); ok {
-		return fmt.Errorf("%w: use a host name from the certificate as the endpoint, with "+
-			"path-style=true", err)
+		return fmt.Errorf(
+			"%w: use a host name from the certificate as the endpoint, with path-style=true", err)
 	}
 	if dns, ok := errors.AsType[*net.DNSError](err); ok && dns.IsNotFound {
 		return fmt.Errorf("%w: check the endpoint and region parameters of the URL", err)

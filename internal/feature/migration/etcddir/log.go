@@ -121,9 +121,9 @@ func logFiles(fs vfs.FS, dir string) ([]string, error) {
 	for i := 1; i < len(names); i++ {
 		before, _ := parseLogName(names[i-1])
 		if s, _ := parseLogName(names[i]); s.seq != before.seq+1 {
-			return nil, fmt.Errorf("%w: in %s, a WAL file is missing between %s and %s: restore "+
-				"it, or remove this member from the cluster and add it back with an empty data "+
-				"directory", ErrDamaged, dir, names[i-1], names[i])
+			return nil, fmt.Errorf("%w: in %s, a WAL file is missing between %s and %s: "+
+				"restore it, or remove this member from the cluster and add it back "+
+				"with an empty data directory", ErrDamaged, dir, names[i-1], names[i])
 		}
 	}
 	return names, nil

@@ -82,10 +82,10 @@ func (k V2Data) Check() error {
 // V2KeyError returns ErrUnsupported, wrapped with the remedy for a v2 key. The keys that POST
 // creates are tracked only as a whole, as "DIRECTORY/*".
 func V2KeyError(key string) error {
-	return fmt.Errorf("%w: it holds v2 keys, such as %.200q, and Kvorum has no v2 API: start etcd "+
-		"with --enable-v2, move the applications and their keys to the v3 API, and delete each v2 "+
-		"key, even if it appears to be deleted already: ETCDCTL_API=2 etcdctl rm --recursive "+
-		"%.200q", ErrUnsupported, key, strings.TrimSuffix(key, "/*"))
+	return fmt.Errorf("%w: it holds v2 keys, such as %.200q, and Kvorum has no v2 API: "+
+		"start etcd with --enable-v2, move the applications and their keys to the v3 API, "+
+		"and delete each v2 key, even if it appears to be deleted already: ETCDCTL_API=2 etcdctl "+
+		"rm --recursive %.200q", ErrUnsupported, key, strings.TrimSuffix(key, "/*"))
 }
 
 // add adds the keys at and below a node.

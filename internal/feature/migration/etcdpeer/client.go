@@ -33,8 +33,8 @@ var (
 		"sync with leader")
 )
 
-var errNoTLS = errors.New("the peer URL requires TLS, but this member has no peer TLS " +
-	"configuration")
+var errNoTLS = errors.New(
+	"the peer URL requires TLS, but this member has no peer TLS configuration")
 
 const (
 	// maxResponseBytes limits a response, except for the keys of a lease.
