@@ -119,7 +119,7 @@ func (c *checker) checkVersions(from, to uint64, replays int) error {
 		{c.firstRun, "first run"},
 		{func() error { return c.checkDeterminism(replays) },
 			"the state machine is not deterministic; " +
-			"check for map iteration, the clock, random numbers and global variables"},
+				"check for map iteration, the clock, random numbers and global variables"},
 		{func() error { return c.run(c.moveBySnapshot) }, "the state machine fails a snapshot " +
 			"round trip; check that the snapshot has every field"},
 		{func() error { return c.run(c.crash) }, "the state machine does not recover from a " +

@@ -66,8 +66,8 @@ type servers struct {
 	wait sync.WaitGroup
 }
 
-// startServers serves a member on the listeners and takes ownership of them. stop requests a graceful
-// shutdown of the node.
+// startServers serves a member on the listeners and takes ownership of them. stop requests a
+// graceful shutdown of the node.
 func startServers(
 	cfg *Config, server *member.Server, machine tenants, listeners *listeners,
 	meter *metrics.Metrics, diag *diagnostics.Recorder, stop func(),

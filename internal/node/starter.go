@@ -89,11 +89,11 @@ func prepareMember(
 		}
 		plan := lifecycle.Decide(seen.Facts)
 		s.report(plan)
-		switch serverCfg, err := s.execute(ctx, plan, seen); {
+		switch cfg, err := s.execute(ctx, plan, seen); {
 		case err == nil:
-			return s.withInitialSnapshot(ctx, serverCfg, seen.cluster), nil
+			return s.withInitialSnapshot(ctx, cfg, seen.cluster), nil
 		case !errors.Is(err, errObserveAgain):
-			return serverCfg, err
+			return cfg, err
 		}
 		backoff.Wait(ctx)
 	}
@@ -145,20 +145,20 @@ func (s *starter) report(plan lifecycle.Plan) {
 
 func (s *starter) execute(
 	ctx context.Context, plan lifecycle.Plan, seen observation,
-) (serverCfg member.Config, err error) {
+) (cfg member.Config, err error) {
 	// A member with data may still be useful: it can force a new cluster or serve stale reads.
 	isNew := plan.Action == lifecycle.Bootstrap || plan.Action == lifecycle.Join
 	// The member list can show the replacement of a lost member before autopilot's grant arrives.
 	replacesLost := seen.Replacement.Claimed && seen.Cluster.Slot == lifecycle.Unused
 	if isNew && !replacesLost && s.RootPasswordErr != nil {
-		return serverCfg, s.RootPasswordErr
+		return cfg, s.RootPasswordErr
 	}
 	// An initial member that starts late only joins the cluster that the others have bootstrapped.
 	if plan.Action == lifecycle.Bootstrap && !seen.Cluster.Quorum && s.Entry.BootstrapErr != nil {
-		return serverCfg, s.Entry.BootstrapErr
+		return cfg, s.Entry.BootstrapErr
 	}
 	if isNew && s.HasPeers && s.HTTP.Embedded && len(s.PeerListeners) == 0 {
-		return serverCfg, errors.New("the configuration names other members, but they cannot reach " +
+		return cfg, errors.New("the configuration names other members, but they cannot reach " +
 			"this one: set Config.PeerListeners")
 	}
 	switch plan.Action {
@@ -171,9 +171,9 @@ func (s *starter) execute(
 	case lifecycle.Replace:
 		return s.replace(ctx, plan, seen)
 	case lifecycle.Refuse:
-		return serverCfg, plan.Err
+		return cfg, plan.Err
 	}
-	return serverCfg, errObserveAgain
+	return cfg, errObserveAgain
 }
 
 // bootstrapMember configures an initial member. If the others run etcd, it follows them.
@@ -195,26 +195,26 @@ func (s *starter) bootstrapMember(ctx context.Context, seen observation) (member
 // join obtains a membership. With --join or --discover, transient failures are retried for up to
 // joinTimeout.
 func (s *starter) join(ctx context.Context, cluster *bootstrap.Cluster) (member.Config, error) {
-	serverCfg, err := s.claimMembership(ctx, cluster)
+	cfg, err := s.claimMembership(ctx, cluster)
 	switch {
 	case err == nil || !isRetryable(err) || !s.addsItself():
-		return serverCfg, bootstrapError(err)
+		return cfg, bootstrapError(err)
 	case s.joining == 0:
 		s.joining, s.joiningSince = cluster.ID, time.Now()
 	case time.Since(s.joiningSince) > joinTimeout:
-		return serverCfg, fmt.Errorf("failed to join the cluster within %v: %w", joinTimeout, err)
+		return cfg, fmt.Errorf("failed to join the cluster within %v: %w", joinTimeout, err)
 	}
 	s.report(lifecycle.Plan{
 		Action: lifecycle.Wait, Routine: true,
 		Reason: "failed to join the cluster; retrying: " + err.Error(),
 	})
-	return serverCfg, errObserveAgain
+	return cfg, errObserveAgain
 }
 
 // replace obtains a new membership, and only then discards the old files.
 func (s *starter) replace(
 	ctx context.Context, plan lifecycle.Plan, seen observation,
-) (serverCfg member.Config, err error) {
+) (cfg member.Config, err error) {
 	old := oldFiles{s.Server, s.identity.Cluster, "removed-" + s.identity.Member.String(), s.etcd}
 	if s.disk.State == lifecycle.LeftBehind { // never deleted automatically
 		old.keptName = "conflict-" + s.identity.Member.String()
@@ -222,29 +222,29 @@ func (s *starter) replace(
 	if poll := seen.grant; poll.Grant != nil {
 		old.keptName = bootstrap.KeptName(poll.Grant.ID, poll.Lineage)
 		if strings.ContainsAny(old.keptName, `/\.`) || poll.Grant.ID == 0 {
-			return serverCfg, fmt.Errorf("%w: the cluster sent the invalid member ID and lineage %q",
+			return cfg, fmt.Errorf("%w: the cluster sent the invalid member ID and lineage %q",
 				lifecycle.ErrNotRepaired, old.keptName)
 		}
 		id := uint64(poll.Grant.ID)
-		serverCfg = s.asJoiner(&bootstrap.Cluster{ID: poll.Cluster, Members: poll.Grant.Members}, id,
+		cfg = s.asJoiner(&bootstrap.Cluster{ID: poll.Cluster, Members: poll.Grant.Members}, id,
 			false)
 		for _, m := range poll.Grant.Members {
 			if m.ID == id { // the flags of a member that had data may lack its peer URLs
-				serverCfg.InitialCluster = map[string][]string{serverCfg.Name: m.PeerURLs}
+				cfg.InitialCluster = map[string][]string{cfg.Name: m.PeerURLs}
 			}
 		}
-	} else if serverCfg, err = s.join(ctx, seen.cluster); err != nil {
-		return serverCfg, err
+	} else if cfg, err = s.join(ctx, seen.cluster); err != nil {
+		return cfg, err
 	}
 	// Started also covers an identity that has appeared, but is unreadable.
 	if s.hasOtherData() || s.disk.State == lifecycle.Empty && datadir.Started(old.FS, old.DataDir) {
-		return serverCfg, fmt.Errorf("%w: other data has appeared in %s since it started: restart it",
+		return cfg, fmt.Errorf("%w: other data has appeared in %s since it started: restart it",
 			lifecycle.ErrNotRepaired, old.DataDir)
 	}
 	if err := plan.Discard(old); err != nil {
-		return serverCfg, fmt.Errorf("%w: %w", lifecycle.ErrNotRepaired, openError(old.DataDir, err))
+		return cfg, fmt.Errorf("%w: %w", lifecycle.ErrNotRepaired, openError(old.DataDir, err))
 	}
-	return serverCfg, nil
+	return cfg, nil
 }
 
 // hasOtherData reports whether a mount or a restore has changed the directory since it was

@@ -94,7 +94,8 @@ func statWithTimeout(osPath string) (fs.FileInfo, error) {
 	case a := <-looked:
 		return a.info, a.err
 	case <-time.After(statTimeout):
-		return nil, fmt.Errorf("%s: no response from the file system within %v", osPath, statTimeout)
+		return nil, fmt.Errorf("%s: no response from the file system within %v",
+			osPath, statTimeout)
 	}
 }
 

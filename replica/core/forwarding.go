@@ -80,7 +80,8 @@ func (c *Core) isExpired(m *raftpb.Message) bool {
 	if c.ticks >= f.nextWarning {
 		f.nextWarning = c.ticks + lateWarningTimeouts*c.electionTicks
 		f.log.Warn("dropped a forwarded proposal that arrived too late; "+
-			"check the link from that member", "from", group.MemberID(m.GetFrom()).String(), "bytes", size, "age-ticks", age)
+			"check the link from that member",
+			"from", group.MemberID(m.GetFrom()).String(), "bytes", size, "age-ticks", age)
 	}
 	return true
 }

@@ -684,7 +684,8 @@ func (c *conn) flushAndHalfClose() {
 	}
 	c.mu.Unlock()
 	defer c.mu.Lock()
-	if netutil.CloseWrite(c.nc) == nil && c.nc.SetReadDeadline(time.Now().Add(closeTimeout)) == nil {
+	if netutil.CloseWrite(c.nc) == nil &&
+		c.nc.SetReadDeadline(time.Now().Add(closeTimeout)) == nil {
 		_, _ = io.Copy(io.Discard, c.nc)
 	}
 }

@@ -35,7 +35,6 @@ type (
 	Child          = read.Child
 	HistoryRequest = read.HistoryRequest
 	KeyChange      = read.KeyChange
-	ChangeDetails  = read.ChangeDetails
 	DeletedRequest = read.DeletedRequest
 	DeletedPage    = read.DeletedPage
 	DeletedKey     = read.DeletedKey

@@ -182,8 +182,8 @@ func (h *Handshaker) handleRejection(by group.MemberID, err error) {
 func (h *Handshaker) checkPeerLevel(g transport.Greeting) error {
 	if featureLevel := h.Local.FeatureLevel(); g.Level < featureLevel {
 		return fmt.Errorf("the cluster is at feature level %d, but the Kvorum release of member "+
-			"%s supports only level %d: run the release that the other members run", featureLevel, g.From,
-			g.Level)
+			"%s supports only level %d: run the release that the other members run",
+			featureLevel, g.From, g.Level)
 	}
 	return nil
 }

@@ -462,8 +462,9 @@ var table = []Flag{
 			"basic, or extensive to add a histogram for every RPC",
 	},
 	{
-		Name: "listen-metrics-urls", Kind: URLs, Group: Monitoring, Common: true, traits: isListener,
-		Help: "Additional URLs on which to serve /metrics and the health endpoints",
+		Name: "listen-metrics-urls", Kind: URLs, Group: Monitoring, Common: true,
+		traits: isListener,
+		Help:   "Additional URLs on which to serve /metrics and the health endpoints",
 	},
 
 	{
@@ -879,8 +880,8 @@ var table = []Flag{
 	{
 		Name: "remove-dead-floor", Kind: Uint, Group: Own, Default: "3",
 		traits: embeddable | uniform,
-		Help: "Minimum number of voting members that --remove-dead-after leaves in the cluster",
-		field: func(c *node.Config) any { return &c.Server.RemoveDeadFloor },
+		Help:   "Minimum number of voting members that --remove-dead-after leaves in the cluster",
+		field:  func(c *node.Config) any { return &c.Server.RemoveDeadFloor },
 	},
 	{Name: "transport", Group: Own, Default: "native", Choices: []string{"native", "grpc-go"},
 		Lenient:  true,

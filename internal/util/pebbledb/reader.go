@@ -68,9 +68,6 @@ func (it Iterator) Prev() bool { return unwrapIterator(it).Prev() }
 // SeekGE moves to the first key that is greater than or equal to key.
 func (it Iterator) SeekGE(key []byte) bool { return unwrapIterator(it).SeekGE(key) }
 
-// SeekLT moves to the last key that is less than key.
-func (it Iterator) SeekLT(key []byte) bool { return unwrapIterator(it).SeekLT(key) }
-
 // Valid reports whether the iterator is at a key.
 func (it Iterator) Valid() bool { return unwrapIterator(it).Valid() }
 
