@@ -3,6 +3,7 @@ package member
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"google.golang.org/grpc"
 
@@ -18,43 +19,51 @@ import (
 	"github.com/kvorum/kvorum/replica"
 )
 
-// start starts the tasks of a member that has been opened.
-func (s *Server) start() {
-	components := []supervisor.Component{
-		s.startOwnTasks, // before the cutover from etcd can happen
-		s.startAdmission,
-		s.startDisk,
-		s.startClock,
-		s.Leases.Start,
-		s.Cluster.Start,
-		s.Maintenance.Start,
-		s.Space.Start,
-		s.Monitor.Start,
-		s.Monitor.Meter.Start,
-		s.Monitor.Inspector.Start,
-		s.upgrade.Start,
-		s.handshaker.Start,
-		s.Integrity.Start,
-		s.preference.Start,
-		s.Auth.Audit.Start,
-	}
-	s.tasks.Start(append(components, s.extensions.Tasks...)...)
+// component is a part of the member.
+type component struct {
+	start   supervisor.Component
+	observe func() []health.Observation // returns the part's health findings; may be nil
 }
 
-// observers lists the sources of the member's health findings.
-func (s *Server) observers() []func() []health.Observation {
-	return []func() []health.Observation{
-		s.handshaker.Observe,
-		s.Integrity.Observe,
-		s.observeProcess,
-		s.observeUnconfirmed,
-		s.observeIgnoredPeers,
-		s.observeUnsynced,
-		s.Auth.Audit.Observe,
-		s.Monitor.Inspector.ObserveResources,
-		s.Space.Observe,
-		s.Disk.Observe,
+// components lists the parts of the member in the order in which they start.
+func (s *Server) components() []component {
+	return []component{
+		{s.startOwnTasks, s.observeProcess}, // before the cutover from etcd can happen
+		{s.startAdmission, s.Admission.Observe},
+		{s.startDisk, s.Disk.Observe},
+		{start: s.startClock},
+		{start: s.Leases.Start},
+		{start: s.Cluster.Start},
+		{start: s.Maintenance.Start},
+		{s.Space.Start, s.Space.Observe},
+		{start: s.Monitor.Start},
+		{start: s.Monitor.Meter.Start},
+		{s.Monitor.Inspector.Start, s.Monitor.Inspector.ObserveResources},
+		{start: s.upgrade.Start},
+		{s.handshaker.Start, s.handshaker.Observe},
+		{s.Integrity.Start, s.Integrity.Observe},
+		{start: s.preference.Start},
+		{s.Auth.Audit.Start, s.Auth.Audit.Observe},
 	}
+}
+
+// start starts the tasks of a member that has been opened.
+func (s *Server) start() {
+	var all []supervisor.Component
+	for _, c := range s.components() {
+		all = append(all, c.start)
+	}
+	s.tasks.Start(append(all, s.extensions.Tasks...)...)
+}
+
+// observers returns the sources of the member's health findings.
+func (s *Server) observers() (all []func() []health.Observation) {
+	for _, c := range s.components() {
+		if c.observe != nil {
+			all = append(all, c.observe)
+		}
+	}
+	return append(all, s.extensions.Findings...)
 }
 
 // registerPeerServices registers the RPCs of the peer port. It is called before Open has finished;
@@ -102,13 +111,12 @@ func (s *Server) observeProcess() (all []health.Observation) {
 		}
 	}
 	observe(health.ForcedNewCluster, s.cfg.ForceNewCluster)
-	all = append(all, s.Admission.Observe()...)
 	observe(health.Rehearsal, !s.cfg.SharesMachine && s.Rehearsal())
 	observe(health.Migrating, s.Local.Etcd() != nil)
 	if err := disk.CheckPinned(s.cfg.FS); err != nil {
 		all = append(all, health.Observation{Code: health.DataHidden, Detail: err.Error()})
 	}
-	return all
+	return slices.Concat(all, s.observeUnconfirmed(), s.observeIgnoredPeers(), s.observeUnsynced())
 }
 
 func (s *Server) newHandshaker() *handshake.Handshaker {

@@ -142,7 +142,7 @@ func (s *Server) attach(features []Feature, have datadir.Identity, isFounder boo
 			return err
 		}
 	}
-	s.Monitor.Inspector.Observers = append(s.observers(), s.extensions.Findings...)
+	s.Monitor.Inspector.Observers = s.observers()
 	s.attachStore()
 	return nil
 }

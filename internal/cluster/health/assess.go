@@ -46,12 +46,7 @@ func Assess(f Facts) Report {
 // or the only errors are normal right after a change.
 func Settling(f Facts, all Findings) bool {
 	if !all.Healthy() {
-		// Unless another finding shows a cause, these stem from a leadership transfer, or from a
-		// member that has just returned.
-		brief := []Code{NoLeader, QuorumLost, SingleCopy, WitnessEngaged}
-		return all.Where(func(f Finding) bool {
-			return !f.has(transient) && !slices.Contains(brief, f.Code)
-		}).Healthy()
+		return all.Where(func(f Finding) bool { return !f.has(transient | brief) }).Healthy()
 	}
 	return slices.ContainsFunc(f.stores(), func(s Store) bool {
 		return !s.Creating && s.any(func(m Member) bool { return m.votes() && !m.Confirmed })
@@ -85,10 +80,8 @@ func (s Store) Findings() Findings {
 			// Every member reports the alarms and the other replicated conditions.
 			f := s.finding(m, o)
 			if !slices.ContainsFunc(all, func(g Finding) bool {
-				// Each member measures the Kubernetes resources at another moment.
-				isMeasured := f.Code == ResourceRejected || f.Code == ResourceGrowing
 				return g.Code == f.Code && g.MemberID == f.MemberID &&
-					(g.Message == f.Message || isMeasured)
+					(g.Message == f.Message || f.has(measured))
 			}) {
 				all = append(all, f)
 			}

@@ -133,13 +133,10 @@ func (s Store) fill(template string, m Member) (all []Command) {
 	return all
 }
 
-// relaying lists the codes whose detail is a member's error, and relayedCommand matches the
-// commands in it that lack flags. Such an error refers to --help for any other command.
-var (
-	relaying       = []Code{Waiting, RepairBlocked, BackupFailing, CopyMissing, CopyFailing}
-	relayedCommand = textutil.Regexp(
-		`"kvorum (recover|member (replace|remove) [0-9a-f][^"]*|archive accept ([^"]+))"`)
-)
+// relayedCommand matches the commands in a member's error that lack flags. Such an error refers to
+// --help for any other command.
+var relayedCommand = textutil.Regexp(
+	`"kvorum (recover|member (replace|remove) [0-9a-f][^"]*|archive accept ([^"]+))"`)
 
 // completeRelayed adds the flags to the commands in the message of a finding about m.
 func (s Store) completeRelayed(f *Finding, m Member) {

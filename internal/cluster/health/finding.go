@@ -83,7 +83,7 @@ func (s Store) finding(m Member, o Observation) Finding {
 	if o.Cause == CauseCertificate { // so it is running
 		r.message, r.remedy = r.message+": {detail}", renewRemedy+", or correct the trusted CAs"
 	}
-	if f.Message = f.expand(r.message); slices.Contains(relaying, o.Code) {
+	if f.Message = f.expand(r.message); f.has(relayed) {
 		s.completeRelayed(&f, m)
 	}
 	if o.Code == Corrupt && o.Subject == hex(0) { // no majority of the hashes agrees

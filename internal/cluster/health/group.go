@@ -46,7 +46,7 @@ func (all Findings) Group() []Group {
 		if same[0].Code == ZoneCritical { // each store has its own placement and command
 			shown += maxRepeats
 		}
-		if same[0].isRenewal() {
+		if same[0].has(renewable) {
 			same, shown = same.firstOfEachExpiry()
 		}
 		g := same.abridge(cmp.Or(shown, maxRepeats))

@@ -2,7 +2,6 @@ package health
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -53,9 +52,7 @@ func (m *Member) ObserveText(text string) {
 // LeavesMemberIntact reports whether an error in etcd's status is about a limit or a flag, so that
 // replacing the member would not help.
 func LeavesMemberIntact(statusError string) bool {
-	return slices.Contains(
-		[]Code{MemoryExceeded, LeasesExhausted, StreamsExhausted, ForcedNewCluster},
-		parse(statusError).Code)
+	return parse(statusError).Code.row().effects&intact != 0
 }
 
 func parse(text string) Observation {

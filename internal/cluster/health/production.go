@@ -116,12 +116,6 @@ var checklist = []row{
 	},
 }
 
-// unfinished lists the warnings of a healthy cluster that fail the checklist.
-var unfinished = []Code{
-	SettingsDiffer, AuditMissing, BackupDisabled, Rehearsal, MixedVersions, Migrating, TLSInvalid,
-	DiskFull, TLSIncomplete, CRLDeferred, NoFsync,
-}
-
 // Review is a member's check of its own configuration. It is exchanged as JSON.
 type Review struct {
 	Observed []Observation `json:",omitempty"`
@@ -164,7 +158,7 @@ func CheckProduction(f Facts, reviews map[string]*Review, observed []Observation
 		add(s, Member{}, when(known && !redundant, NoRedundancy, strconv.Itoa(n)))
 	}
 	for i := range all {
-		if slices.Contains(unfinished, all[i].Code) && all[i].Severity == Warning {
+		if all[i].has(unfinished) && all[i].Severity == Warning {
 			all[i].Severity = Error
 		}
 	}

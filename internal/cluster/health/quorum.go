@@ -101,10 +101,7 @@ func (s Store) obstacle(stops, stays func(Member) bool) (reason string, causes F
 		if have >= need {
 			continue
 		}
-		causes = all.Where(func(f Finding) bool {
-			return f.has(unsound|noWitness|transient) || f.Code == CopyFailing ||
-				f.Code == QuorumLost || f.Code == OneWayLink || f.Code == LargePacketsLost
-		})
+		causes = all.with(unsound | noWitness | transient | explainsQuorum)
 		reason = fmt.Sprintf("without %s, %d of the %d votes that a quorum needs would remain",
 			target.label(), have, need)
 		switch {

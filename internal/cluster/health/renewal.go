@@ -5,10 +5,6 @@ import (
 	"strings"
 )
 
-func (f Finding) isRenewal() bool {
-	return f.Code == CertificateExpiring || f.Code == CertificateExpired
-}
-
 // AddRenewal gives the findings about certificates the command that renews those of a directory
 // from "kvorum init". Only the administrator's machine knows that directory. If dir is "", it does
 // nothing.
@@ -16,7 +12,7 @@ func (all Findings) AddRenewal(dir string) {
 	for i := range all {
 		f := &all[i]
 		isCA := strings.Contains(f.detail, "ca.crt, ") // --renew keeps the CAs
-		if dir != "" && f.isRenewal() && !isCA {
+		if dir != "" && f.has(renewable) && !isCA {
 			f.setCommands([]Command{{Args: []string{"kvorum", "init", dir, "--renew"}}})
 		}
 	}

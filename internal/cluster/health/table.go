@@ -152,7 +152,8 @@ var absences = orLinkFault(Unreachable, Waiting, DiskStalled, CopyMissing)
 // orLinkFault adds the faults that keep running members apart to a list of causes.
 func orLinkFault(causes ...Code) []Code { return append(causes, LargePacketsLost, OneWayLink) }
 
-// effect is a set of consequences of a finding.
+// effect is a set of consequences of a finding. Code that treats several codes alike tests for an
+// effect instead of listing the codes.
 type effect uint
 
 const (
@@ -173,6 +174,23 @@ const (
 	transient
 	// private: the detail may have paths or the names of clients, so it requires the root role.
 	private
+	// forTenants: the detail reveals nothing about the machine, so a tenant may see it.
+	forTenants
+	// brief: unless another finding shows a cause, it stems from a leadership transfer, or from a
+	// member that has just returned.
+	brief
+	// explainsQuorum: it is listed as a cause if too few votes would remain after a stop.
+	explainsQuorum
+	// intact: it is about a limit or a flag, so replacing the member would not help.
+	intact
+	// unfinished: even as a warning, it fails "kvorum check production".
+	unfinished
+	// measured: all members report the same condition, each with the figures of another moment.
+	measured
+	// relayed: the detail is a member's error, whose commands lack flags; see completeRelayed.
+	relayed
+	// renewable: renewing the certificates resolves it; see AddRenewal.
+	renewable
 )
 
 // row defines a code. Its texts may contain {member}, {detail}, and {decimal} for the member's ID.
@@ -225,7 +243,7 @@ var table = []row{
 		},
 	},
 	{
-		code: QuorumLost, severity: Critical, scope: ScopeStore,
+		code: QuorumLost, severity: Critical, scope: ScopeStore, effects: brief | explainsQuorum,
 		message: "no quorum: {detail}",
 		remedy: "start the missing members, and check the network; if their data is lost, plan a " +
 			"recovery on a surviving member",
@@ -316,7 +334,7 @@ var table = []row{
 		},
 	},
 	{
-		code: MemoryExceeded, severity: Critical, scope: ScopeMachine, effects: rejects,
+		code: MemoryExceeded, severity: Critical, scope: ScopeMachine, effects: rejects | intact,
 		message: "{member} rejects writes, because its memory budget is exceeded",
 		remedy:  MemoryRemedy,
 		texts:   texts{StatusErrors: MemoryExceededStatus, Rejecting: MemoryExceededStatus},
@@ -332,20 +350,21 @@ var table = []row{
 		},
 	},
 	{
-		code: LeasesExhausted, severity: Critical, scope: ScopeStore, effects: tenantsOwn,
+		code: LeasesExhausted, severity: Critical, scope: ScopeStore, effects: tenantsOwn | intact,
 		message: "{member} rejects new leases and locks, because --max-leases is reached",
 		remedy:  "revoke unused leases, or raise --max-leases",
 		texts:   texts{StatusErrors: "--max-leases is reached: new leases are rejected"},
 	},
 	{
-		code: StreamsExhausted, severity: Critical, scope: ScopeMember, effects: tenantsOwn,
+		code: StreamsExhausted, severity: Critical, scope: ScopeMember,
+		effects: tenantsOwn | intact,
 		message: "{member} rejects new streams, because all stream slots are in use",
 		remedy:  "close unused watch and keep-alive streams, or raise --memory-budget",
 		command: "kvorum top",
 		texts:   texts{StatusErrors: "all stream slots are in use: new streams are rejected"},
 	},
 	{
-		code: SingleCopy, severity: Critical, scope: ScopeStore, effects: noWitness,
+		code: SingleCopy, severity: Critical, scope: ScopeStore, effects: noWitness | brief,
 		message:         "recent writes are on one disk only",
 		remedy:          "start or replace the member that is down or behind",
 		remedyIfRunning: "let the other member catch up, or check its disk and the network",
@@ -377,7 +396,8 @@ var table = []row{
 			"or, if the disk has failed, replace it",
 	},
 	{
-		code: CertificateExpired, severity: Error, scope: ScopeMachine, effects: unsound | private,
+		code: CertificateExpired, severity: Error, scope: ScopeMachine,
+		effects: unsound | private | renewable,
 		message: "{member} uses an expired certificate, so new connections fail: {detail}",
 		remedy:  renewRemedy + "; do not restart a member before",
 	},
@@ -393,7 +413,7 @@ var table = []row{
 		remedy:  "check the disk, the permissions and the limit of open files",
 	},
 	{
-		code: Waiting, severity: Error, scope: ScopeMember, effects: unsound,
+		code: Waiting, severity: Error, scope: ScopeMember, effects: unsound | relayed,
 		message: "{member} is waiting to start: {detail}",
 		remedy:  "follow the advice in the message; the member's log has details",
 		causes:  orLinkFault(),
@@ -424,7 +444,7 @@ var table = []row{
 		texts:  texts{RowErrors: "{detail}"},
 	},
 	{
-		code: NoLeader, severity: Error, scope: ScopeMember, effects: unsound,
+		code: NoLeader, severity: Error, scope: ScopeMember, effects: unsound | brief,
 		message:         "{member} is running, but has no leader",
 		remedy:          "start a majority of the members, and check the network between them",
 		remedyIfRunning: "the members are running, so check the network between them",
@@ -447,7 +467,7 @@ var table = []row{
 		},
 	},
 	{
-		code: CopyMissing, severity: Error, scope: ScopeStore, effects: unsound,
+		code: CopyMissing, severity: Error, scope: ScopeStore, effects: unsound | relayed,
 		message: "the copy on {member} is missing: {detail}",
 		remedy: "start the machine and let it catch up, or run \"kvorum cluster " +
 			"drain {member}\"",
@@ -456,7 +476,7 @@ var table = []row{
 		texts:           texts{ClusterProblems: "{detail}"},
 	},
 	{
-		code: CopyFailing, severity: Error, scope: ScopeStore,
+		code: CopyFailing, severity: Error, scope: ScopeStore, effects: relayed | explainsQuorum,
 		message: "{member} fails to run its part of the cluster: {detail}",
 		remedy:  "resolve the cause, or use another machine (see \"kvorum cluster move --help\")",
 		texts:   texts{ClusterProblems: "{detail}"},
@@ -481,7 +501,7 @@ var table = []row{
 		},
 	},
 	{
-		code: ForcedNewCluster, severity: Error, scope: ScopeMember,
+		code: ForcedNewCluster, severity: Error, scope: ScopeMember, effects: intact,
 		message: "{member} still runs with --force-new-cluster, which takes effect only once",
 		remedy:  "restart the member without the flag",
 		texts: texts{
@@ -489,7 +509,7 @@ var table = []row{
 		},
 	},
 	{
-		code: WitnessEngaged, severity: Error, scope: ScopeStore, effects: noWitness,
+		code: WitnessEngaged, severity: Error, scope: ScopeStore, effects: noWitness | brief,
 		message:         "the leader depends on the witness",
 		remedy:          "start or replace the members that are down or behind",
 		remedyIfRunning: "let the other members catch up, or check their disks and the network",
@@ -525,7 +545,7 @@ var table = []row{
 		},
 	},
 	{
-		code: BackupFailing, severity: Error, scope: ScopeBackup,
+		code: BackupFailing, severity: Error, scope: ScopeBackup, effects: relayed,
 		message: "{member} reports a problem with the backup archive: {detail}",
 		remedy: "save a snapshot; then follow the advice in the message, or else repair the " +
 			"backup location",
@@ -563,7 +583,7 @@ var table = []row{
 		},
 	},
 	{
-		code: RepairBlocked, severity: Error, scope: ScopeStore,
+		code: RepairBlocked, severity: Error, scope: ScopeStore, effects: relayed,
 		message: "autopilot is not replacing member {detail}",
 		remedy:  "resolve the cause, or replace the member manually",
 		causes:  []Code{QuorumLost},
@@ -590,14 +610,14 @@ var table = []row{
 		remedy:  "retry, and check the member's log",
 	},
 	{
-		code: LargePacketsLost, severity: Warning, scope: ScopeMachine,
+		code: LargePacketsLost, severity: Warning, scope: ScopeMachine, effects: explainsQuorum,
 		message: "large packets from {member} to {peer} are lost, while small ones arrive",
 		remedy: "lower the MTU of both machines to that of the network between them, or allow " +
 			"the ICMP messages of path MTU discovery",
 		command: networkCommand,
 	},
 	{
-		code: OneWayLink, severity: Warning, scope: ScopeMachine,
+		code: OneWayLink, severity: Warning, scope: ScopeMachine, effects: explainsQuorum,
 		message: "{peer} reaches {member}, but {member} cannot reach {peer}: {detail}",
 		remedy: "open the peer port of {peer} in the firewalls, and check its peer URL and " +
 			"--listen-peer-urls",
@@ -616,7 +636,7 @@ var table = []row{
 			"times in backups depend",
 	},
 	{
-		code: Unconfirmed, severity: Warning, scope: ScopeMember,
+		code: Unconfirmed, severity: Warning, scope: ScopeMember, effects: forTenants,
 		message: "the stale reads and snapshots of {member} may lack its last writes before a " +
 			"restart, which no leader has confirmed: {detail}",
 		remedy: "start a majority of the members; a recovery from this member keeps those writes",
@@ -629,13 +649,14 @@ var table = []row{
 			"to it without their data, or remove them from the configuration",
 	},
 	{
-		code: NoFsync, severity: Warning, scope: ScopeMember,
+		code: NoFsync, severity: Warning, scope: ScopeMember, effects: unfinished,
 		message: "{member} does not sync writes to disk, so a crash of its machine can lose " +
 			"acknowledged ones",
 		remedy: "unless this is a test, restart the member without --unsafe-no-fsync",
 	},
 	{
-		code: CertificateExpiring, severity: Warning, scope: ScopeMachine, effects: private,
+		code: CertificateExpiring, severity: Warning, scope: ScopeMachine,
+		effects: private | renewable,
 		message: "a certificate in use on {member} is due for renewal: {detail}",
 		remedy:  renewRemedy + "; a client must then reconnect",
 	},
@@ -650,7 +671,7 @@ var table = []row{
 		remedy:  "add a voter or, with two or four, a witness",
 	},
 	{
-		code: BackupDisabled, severity: Warning, scope: ScopeBackup,
+		code: BackupDisabled, severity: Warning, scope: ScopeBackup, effects: unfinished,
 		message: "{member} had --archive before its last restart, and now runs without it",
 		remedy:  "restart the member with --archive or, if this is intended, once more without it",
 	},
@@ -671,7 +692,7 @@ var table = []row{
 		remedy:  "resolve the cause in the leader's log, such as a lack of disk space or memory",
 	},
 	{
-		code: Rehearsal, severity: Warning, scope: ScopeBackup,
+		code: Rehearsal, severity: Warning, scope: ScopeBackup, effects: unfinished,
 		message: "the cluster was restored as a rehearsal, so it has no backup and no witness",
 		remedy:  "to use the data in production, restore it again without --rehearsal",
 	},
@@ -686,23 +707,25 @@ var table = []row{
 		remedy:  "wait",
 	},
 	{
-		code: ResourceRejected, severity: Warning, scope: ScopeStore, effects: private,
+		code: ResourceRejected, severity: Warning, scope: ScopeStore,
+		effects: private | measured | forTenants,
 		message: "the writes of a Kubernetes resource are rejected: {detail}",
 		remedy:  "stop the controller that writes it and delete its objects, or raise the quota",
 	},
 	{
-		code: ResourceGrowing, severity: Warning, scope: ScopeStore, effects: private,
+		code: ResourceGrowing, severity: Warning, scope: ScopeStore,
+		effects: private | measured | forTenants,
 		message: "a Kubernetes resource is filling the database: {detail}",
 		remedy:  "check the controller that writes it and delete its objects, or raise the quota",
 	},
 	{
-		code: PrefixQuota, severity: Warning, scope: ScopeStore,
+		code: PrefixQuota, severity: Warning, scope: ScopeStore, effects: forTenants,
 		message: "writes are rejected by {detail}",
 		remedy:  "delete keys, or raise the limit",
 		command: "kvorum quota list",
 	},
 	{
-		code: QuotaLow, severity: Warning, scope: ScopeStore,
+		code: QuotaLow, severity: Warning, scope: ScopeStore, effects: forTenants,
 		message: "{member} has used {detail}",
 		remedy:  "raise the quota, " + OrCompact,
 	},
@@ -713,7 +736,7 @@ var table = []row{
 		command: "kvorum top",
 	},
 	{
-		code: DiskFull, severity: Warning, scope: ScopeMachine, effects: unsound,
+		code: DiskFull, severity: Warning, scope: ScopeMachine, effects: unsound | unfinished,
 		message: "the disk of {member} is full, so the member may not restart",
 		remedy:  "free up or add disk space before you stop any member",
 	},
@@ -776,17 +799,18 @@ var table = []row{
 			"restore the cluster from its backup, or delete it again with --keep 1s",
 	},
 	{
-		code: TLSInvalid, severity: Warning, scope: ScopeMachine, effects: noRestart | private,
+		code: TLSInvalid, severity: Warning, scope: ScopeMachine,
+		effects: noRestart | private | unfinished,
 		message: "{member} has an unusable TLS file, and should not restart: {detail}",
 		remedy:  "replace or correct the file, and check that the service can read it",
 	},
 	{
-		code: TLSIncomplete, severity: Warning, scope: ScopeMachine, effects: private,
+		code: TLSIncomplete, severity: Warning, scope: ScopeMachine, effects: private | unfinished,
 		message: "{member} does not fully apply a TLS file: {detail}",
 		remedy:  "replace the file with a valid one from its CA; the member reloads it",
 	},
 	{
-		code: CRLDeferred, severity: Warning, scope: ScopeMachine, effects: private,
+		code: CRLDeferred, severity: Warning, scope: ScopeMachine, effects: private | unfinished,
 		message: "{member} admits revoked peers, because the quorum depends on them: {detail}",
 		remedy: "start the members that are down; replace the revoked ones or their " +
 			"certificates, one at a time; or withdraw the revocation",
@@ -798,7 +822,7 @@ var table = []row{
 		command: "kvorum cluster machines",
 	},
 	{
-		code: AuditMissing, severity: Warning, scope: ScopeMember,
+		code: AuditMissing, severity: Warning, scope: ScopeMember, effects: unfinished,
 		message: "{member} has no audit log{detail}, so its requests are not recorded",
 		remedy:  "start every member with --audit-log",
 		texts:   texts{Unaudited: "{member}{detail}"},
@@ -816,19 +840,19 @@ var table = []row{
 		texts:   texts{WitnessNotes: "member {member}: {detail}"},
 	},
 	{
-		code: SettingsDiffer, severity: Warning, scope: ScopeStore,
+		code: SettingsDiffer, severity: Warning, scope: ScopeStore, effects: unfinished,
 		message: "the members differ in {detail}",
 		remedy: "give every member the same value, and complete the rolling restart; for " +
 			"--archive, also check the mounts; for CAs and revocation lists, install the same " +
 			"files on every member",
 	},
 	{
-		code: MixedVersions, severity: Warning, scope: ScopeStore,
+		code: MixedVersions, severity: Warning, scope: ScopeStore, effects: unfinished,
 		message: "the members run different releases: {detail}",
 		remedy:  "complete the rolling upgrade",
 	},
 	{
-		code: Migrating, severity: Warning, scope: ScopeStore,
+		code: Migrating, severity: Warning, scope: ScopeStore, effects: unfinished,
 		message: "a migration from etcd is in progress",
 		remedy:  "complete the migration, or roll it back",
 		command: "kvorum migrate status",
@@ -856,4 +880,11 @@ func (c Code) row() row {
 		return r
 	}
 	return unknown
+}
+
+// HasDetailForTenants reports whether a logical cluster's clients may see an observation's detail.
+// Any other detail could show the machine's paths or resources.
+func (o Observation) HasDetailForTenants() bool {
+	isAlarm := o.Subject != ""
+	return isAlarm || o.Code.row().effects&forTenants != 0
 }

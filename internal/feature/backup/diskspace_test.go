@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/cluster/health"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
@@ -141,13 +142,10 @@ func TestArchiveGetsAGapBeforeTheDiskIsFull(t *testing.T) {
 		c.AwaitPut(m, "key", valueBytes)
 		c.Compact(m)
 	}
-	membertest.WaitFor(t, "the report of the gap", func() bool {
-		return m.HasFinding("backup_gap")
-	})
 	revision := uint64(m.Local.Revision())
-	to.isDown.Store(false)
+	m.Shows(t, func() { to.isDown.Store(false) }, health.BackupGap)
 	membertest.WaitFor(t, "a new base snapshot", func() bool {
-		return archiverOf(m).Status().Latest().Label >= revision && !m.HasFinding("backup_gap")
+		return archiverOf(m).Status().Latest().Label >= revision
 	})
 	if !m.HasFinding("backup_gap_closed") {
 		t.Error("the closed gap is not reported")

@@ -31,9 +31,7 @@ func (s *Service) forClients(m health.Member) health.Member {
 	}
 	for i := range m.Observed {
 		o := &m.Observed[i]
-		if isAlarm := o.Subject != ""; !isAlarm && o.Code != health.QuotaLow &&
-			o.Code != health.PrefixQuota && o.Code != health.ResourceGrowing &&
-			o.Code != health.ResourceRejected && o.Code != health.Unconfirmed && o.Detail != "" {
+		if o.Detail != "" && !o.HasDetailForTenants() {
 			o.Detail = Withheld
 		}
 	}

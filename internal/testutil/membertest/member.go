@@ -93,6 +93,15 @@ func (m *Member) HasFinding(code health.Code) bool {
 	return false
 }
 
+// Shows waits until the member observes a finding, applies the remedy, and waits until the finding
+// has cleared. It counts as the test of that code for health.TestEveryCodeIsTested.
+func (m *Member) Shows(t *testing.T, remedy func(), code health.Code) {
+	t.Helper()
+	WaitFor(t, "the finding "+string(code), func() bool { return m.HasFinding(code) })
+	remedy()
+	WaitFor(t, "the end of "+string(code), func() bool { return !m.HasFinding(code) })
+}
+
 // SaveSnapshot returns the snapshot file that the member streams, and a reader for it.
 func (m *Member) SaveSnapshot(t *testing.T) (file []byte, r *etcdsnap.Reader) {
 	t.Helper()
