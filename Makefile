@@ -75,6 +75,7 @@ clean: ## remove bin/ and dist/
 
 generate: ## regenerate the references in docs/, testdata/deps and the Kubernetes manifest
 	$(GO) test ./internal/testutil/repolint -run TestDependencyLists -count=1 -args -write-docs
+	$(GO) test ./internal/cli -run TestKvorumctlIsASubset -count=1 -args -write-docs
 	$(GO) test ./cmd/kvorum -run TestCommandsAreDocumented -count=1 -args -write-docs
 	$(GO) test ./internal/node/config -run TestFlagsAreDocumented -count=1 -args -write-docs
 	$(GO) test ./internal/telemetry/metrics -run TestMetricsAreDocumented -count=1 -args -write-docs

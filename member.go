@@ -15,7 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
-	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/osfile"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 )
 
@@ -44,7 +44,7 @@ func Open(cfg Config) (*Member, error) { return OpenContext(context.Background()
 // OpenContext is like [Open], and fails if ctx is done first. With autopilot, a member without data
 // waits for the other members without a time limit. ctx has no effect after OpenContext returns.
 func OpenContext(ctx context.Context, cfg Config) (*Member, error) {
-	cfg.DataDir = disk.Resolve(cfg.DataDir)
+	cfg.DataDir = osfile.Resolve(cfg.DataDir)
 	cfg.PeerTLS, cfg.ClientTLS = cfg.PeerTLS.resolved(), cfg.ClientTLS.resolved()
 	settings, err := cfg.node()
 	if err != nil {

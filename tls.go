@@ -5,7 +5,7 @@ import (
 	"net"
 	"strings"
 
-	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/osfile"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 )
 
@@ -34,7 +34,7 @@ func (t TLS) options() tlsconfig.Options {
 // resolved returns t with absolute paths, because the files are read again later.
 func (t TLS) resolved() TLS {
 	for _, file := range []*string{&t.CertFile, &t.KeyFile, &t.TrustedCAFile, &t.CRLFile} {
-		*file = disk.Resolve(*file)
+		*file = osfile.Resolve(*file)
 	}
 	return t
 }

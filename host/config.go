@@ -21,6 +21,7 @@ import (
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
 	"github.com/kvorum/kvorum/internal/util/netutil"
+	"github.com/kvorum/kvorum/internal/util/osfile"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -241,7 +242,7 @@ type TLS struct {
 // resolved returns t with absolute paths.
 func (t TLS) resolved() TLS {
 	for _, file := range []*string{&t.CertFile, &t.KeyFile, &t.TrustedCAFile, &t.CRLFile} {
-		*file = disk.Resolve(*file)
+		*file = osfile.Resolve(*file)
 	}
 	return t
 }

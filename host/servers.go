@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/host/internal/session"
 	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/api/raftadmin"
+	"github.com/kvorum/kvorum/internal/api/raftadmin/raftadminpb"
 	"github.com/kvorum/kvorum/internal/util/protoreg"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -32,7 +33,7 @@ const (
 )
 
 // LeaderHealth is the health service name that always reports SERVING on the leader only.
-const LeaderHealth = raftadmin.LeaderHealth
+const LeaderHealth = raftadminpb.LeaderHealth
 
 // requestOverheadBytes is the allowance for the parts of a request other than the command.
 const requestOverheadBytes = 1 << 20

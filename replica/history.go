@@ -5,6 +5,7 @@ import (
 	"io/fs"
 
 	"github.com/kvorum/kvorum/internal/raft/history"
+	"github.com/kvorum/kvorum/internal/raft/historyfile"
 )
 
 // Conflict describes a peer whose log has another history than this member's: the two belong to
@@ -60,7 +61,7 @@ func (m *Member) PeerAdmitted(from MemberID, encoded []byte) {
 // savedHistory returns the history that the member saved last, or nil. The file only adds to what
 // the log shows, and the leader supplies that again, so the member can start without it.
 func savedHistory(cfg Config) *history.History {
-	h, err := history.Read(cfg.FS, cfg.Dir)
+	h, err := historyfile.Read(cfg.FS, cfg.Dir)
 	if err == nil {
 		return &h
 	}

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cli/admincmd"
-	"github.com/kvorum/kvorum/internal/ops/devcluster"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
+	"github.com/kvorum/kvorum/internal/ops/updir"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
@@ -265,7 +265,7 @@ func TestUpAddAndRemove(t *testing.T) {
 	must("OK", "put", "k", "v", "--endpoints", u.summary.Endpoints)
 	must("node2", "up", "add", "--dir", dir)
 	awaitVoters(t, u.summary.Endpoints, 2)
-	second := devcluster.Endpoints(dir)[1]
+	second := updir.Endpoints(dir)[1]
 	must("v", "get", "k", "--endpoints", second)
 	must("node2", "up", "restart", "node2", "--dir", dir)
 	must("v", "get", "k", "--endpoints", second)

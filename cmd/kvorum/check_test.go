@@ -9,14 +9,14 @@ import (
 	"testing"
 
 	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/internal/cli/statuscmd"
+	"github.com/kvorum/kvorum/internal/cli/checkcmd"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
 )
 
 func TestCheckDiskForReal(t *testing.T) {
 	dir := t.TempDir()
 	r := runLine(t, "", "check", "disk", dir, "--writes", "20", "--limit", "1h", "-o", "json")
-	var report statuscmd.DiskReport
+	var report checkcmd.DiskReport
 	if err := json.Unmarshal([]byte(r.out), &report); err != nil || r.status != 0 || !report.OK ||
 		report.Syncs.Count != 20 || report.SyncsPerSecond <= 0 {
 		t.Errorf("%v\n%v", err, r)
@@ -52,7 +52,7 @@ func TestCheckNetworkForReal(t *testing.T) {
 	})
 	<-out.first
 	r := runLine(t, "", "check", "network", address, "--count", "3", "--limit", "1h", "-o", "json")
-	var report statuscmd.NetworkReport
+	var report checkcmd.NetworkReport
 	if err := json.Unmarshal([]byte(r.out), &report); err != nil || r.status != 0 || !report.OK ||
 		report.Addresses[0].RoundTrips.Count != 3 {
 		t.Errorf("%v\n%v", err, r)
@@ -94,7 +94,7 @@ func TestCheckPerfUsageErrors(t *testing.T) {
 func TestCheckPerfCleansUp(t *testing.T) {
 	f := startFake(t)
 	runLine(t, "", "put", "mine/x", "y", "--endpoints", f.url)
-	keys := statuscmd.Keys{Prefix: "mine/", Compact: true, Defrag: true}
+	keys := checkcmd.Keys{Prefix: "mine/", Compact: true, Defrag: true}
 	conn, err := client.Open(client.Config{Endpoints: []string{f.url}})
 	if err != nil {
 		t.Fatal(err)

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 )
 
 func TestImportBumpsRevision(t *testing.T) {
@@ -30,7 +30,7 @@ func TestImportBumpsRevision(t *testing.T) {
 		"--bump-revision 0 --mark-compacted":   rejected,
 		"--bump-revision 1 --mark-compacted=false": rejected,
 	} {
-		began := restore.ClockRevision(time.Now())
+		began := restoreplan.ClockRevision(time.Now())
 		dir := filepath.Join(t.TempDir(), "data")
 		r := runLine(t, "", append([]string{
 			"snapshot", "restore", file, "--data-dir", dir, "-o", "json",

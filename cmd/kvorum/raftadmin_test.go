@@ -17,9 +17,8 @@ import (
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/kvorum/kvorum/internal/api/raftadmin"
 	"github.com/kvorum/kvorum/internal/api/raftadmin/raftadminpb"
-	"github.com/kvorum/kvorum/internal/cli/toolcmd"
+	"github.com/kvorum/kvorum/internal/cli/raftadmincmd"
 )
 
 // fakeAdmin is a RaftAdmin server that records its requests. Successive operations fail with the
@@ -59,7 +58,7 @@ func startFakeAdmin(t *testing.T, leads bool, results ...string) *fakeAdmin {
 }
 
 func (f *fakeAdmin) setLeader(leads bool) {
-	f.health.SetServingStatus(raftadmin.LeaderHealth,
+	f.health.SetServingStatus(raftadminpb.LeaderHealth,
 		map[bool]healthpb.HealthCheckResponse_ServingStatus{
 			true:  healthpb.HealthCheckResponse_SERVING,
 			false: healthpb.HealthCheckResponse_NOT_SERVING}[leads])
@@ -86,13 +85,13 @@ func (f *fakeAdmin) begin(what string) (*raftadminpb.Future, error) {
 func (f *fakeAdmin) AddVoter(
 	_ context.Context, r *raftadminpb.AddVoterRequest,
 ) (*raftadminpb.Future, error) {
-	return f.begin("AddVoter " + toolcmd.Text(r.ProtoReflect()))
+	return f.begin("AddVoter " + raftadmincmd.Text(r.ProtoReflect()))
 }
 
 func (f *fakeAdmin) ApplyLog(
 	_ context.Context, r *raftadminpb.ApplyLogRequest,
 ) (*raftadminpb.Future, error) {
-	return f.begin("ApplyLog " + toolcmd.Text(r.ProtoReflect()))
+	return f.begin("ApplyLog " + raftadmincmd.Text(r.ProtoReflect()))
 }
 
 func (f *fakeAdmin) LeadershipTransfer(
@@ -246,8 +245,8 @@ func TestRaftadminUsageErrors(t *testing.T) {
 			t.Errorf("%s: want %q, got\n%v", c.args, c.want, r)
 		}
 	}
-	for _, m := range toolcmd.Methods() {
-		if toolcmd.Help[string(m.Name())] == "" {
+	for _, m := range raftadmincmd.Methods() {
+		if raftadmincmd.Help[string(m.Name())] == "" {
 			t.Errorf("%s has no help", m.Name())
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cli/servecmd"
-	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
@@ -94,7 +94,7 @@ func TestRecover(t *testing.T) {
 		if err := json.Unmarshal([]byte(r.out), &done); err != nil {
 			t.Fatal(err)
 		}
-		if done.Keys != 2 || done.NewRevision < revision+restore.RevisionBump {
+		if done.Keys != 2 || done.NewRevision < revision+restoreplan.RevisionBump {
 			t.Fatalf("from %s, after revision %d: %v", from, revision, r)
 		}
 		revision = done.NewRevision

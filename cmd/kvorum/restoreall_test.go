@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
@@ -102,8 +102,8 @@ func TestRestoreAllStores(t *testing.T) {
 	if r := runLine(t, "", a.command("status", login)...); strings.Contains(r.errOut, "rehearsal") {
 		t.Errorf("the status after a real restore is %v", r)
 	}
-	awaitArchived(t, place, restore.RevisionBump+3)
-	awaitArchived(t, parts[0], restore.RevisionBump+3)
+	awaitArchived(t, place, restoreplan.RevisionBump+3)
+	awaitArchived(t, parts[0], restoreplan.RevisionBump+3)
 	a.halt()
 	expect(t, 0, append(dryRun, "--rev=2", "--name=a",
 		"--initial-cluster=a=http://h:1,b=http://i:1"), "2000000002")

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/ops/devcluster"
+	"github.com/kvorum/kvorum/internal/ops/updir"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
@@ -356,7 +356,7 @@ func TestRunbookRehearsal(t *testing.T) {
 		t.Fatal("the page has no block marked local")
 	}
 	t.Chdir(t.TempDir())
-	u := startUp(t, devcluster.DefaultDir, "--base-port", strconv.Itoa(freeBase(t)))
+	u := startUp(t, updir.DefaultDir, "--base-port", strconv.Itoa(freeBase(t)))
 	// The script, unlike an operator, can kill the majority before the survivor has applied the
 	// write. A linearizable read on the survivor waits for that.
 	const kill = "kvorum up kill node1"

@@ -12,7 +12,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/kvorum/kvorum/internal/cli/backupcmd"
+	"github.com/kvorum/kvorum/internal/cli/snapshotcmd"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -55,7 +55,7 @@ func TestSnapshotStatusAndImport(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "FILE")
 	writeSnapshot(t, file, 500)
-	var status backupcmd.SnapshotStatus
+	var status snapshotcmd.SnapshotStatus
 	r := runLine(t, "", "snapshot", "status", file, "-o", "json")
 	if err := json.Unmarshal([]byte(r.out), &status); err != nil || status.Revision != 501 ||
 		status.Keys != 500 || status.Revisions != 500 || status.Version != "3.7.0" {

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/member/monitor"
-	"github.com/kvorum/kvorum/internal/member/traffic"
+	"github.com/kvorum/kvorum/internal/cluster/latency"
+	"github.com/kvorum/kvorum/internal/cluster/traffic"
 )
 
 func basic(credentials string) []string {
@@ -46,7 +46,7 @@ func TestTopNamesClientsOfEveryAPI(t *testing.T) {
 		"alice:alicepw": "[127.0.0.1 alice rest alice prefix a/] false",
 	} {
 		r := runLine(t, "", "top", "--last=1h", "-o", "json", at, "--user="+user)
-		var top monitor.Top
+		var top latency.Top
 		if err := json.Unmarshal([]byte(r.out), &top); err != nil {
 			t.Fatal(r, err)
 		}
@@ -89,7 +89,7 @@ func TestTopCountsStreamedRanges(t *testing.T) {
 	}
 	mustRun(t, []string{"--endpoints=" + s.client}, "get big/ --prefix")
 	r := runLine(t, "", "top", "-o", "json", "--last=1h", "--endpoints="+s.client)
-	var top monitor.Top
+	var top latency.Top
 	if err := json.Unmarshal([]byte(r.out), &top); err != nil {
 		t.Fatal(r, err)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/devcluster"
+	"github.com/kvorum/kvorum/internal/ops/updir"
 )
 
 // safeBuffer is a buffer that is safe for concurrent use.
@@ -110,7 +111,7 @@ func TestUpRejectsCorruptLayout(t *testing.T) {
 		`{"format":1,"token":"t","nodes":[{"name":"../x","client":"127.0.0.1:1","peer":"127.0.0.1:2"}]}`: "is corrupt",
 		`{"format":1,"token":"t","nodes":[{"name":"x","client":"127.0.0.1","peer":"127.0.0.1:2"}]}`:      "is corrupt",
 		`{"format":1,"token":"t","nodes":[` +
-			strings.Repeat(`{"name":"x","client":"a:1","peer":"a:2"},`, devcluster.MaxNodes) +
+			strings.Repeat(`{"name":"x","client":"a:1","peer":"a:2"},`, updir.MaxNodes) +
 			`{"name":"x","client":"a:1","peer":"a:2"}]}`: "is corrupt",
 	} {
 		dir := t.TempDir()
@@ -142,15 +143,15 @@ func TestUpLeavesAForeignDirectoryAlone(t *testing.T) {
 func TestEndpointsOfTheClusterInThisDirectory(t *testing.T) {
 	t.Chdir(t.TempDir())
 	base := freeBase(t)
-	cluster, err := devcluster.Open(devcluster.Config{Dir: devcluster.DefaultDir, Nodes: 2,
+	cluster, err := devcluster.Open(devcluster.Config{Dir: updir.DefaultDir, Nodes: 2,
 		BasePort: base,
 		Log:      io.Discard})
 	if err != nil {
 		t.Fatal(err)
 	}
 	cluster.Close()
-	if r := runLine(t, "", "inspect", devcluster.DefaultDir); r.status != exitUsage ||
-		!strings.Contains(r.errOut, "such as "+filepath.Join(devcluster.DefaultDir, "node1")) {
+	if r := runLine(t, "", "inspect", updir.DefaultDir); r.status != exitUsage ||
+		!strings.Contains(r.errOut, "such as "+filepath.Join(updir.DefaultDir, "node1")) {
 		t.Errorf("inspect of the cluster directory: %v", r)
 	}
 	for _, c := range []struct{ flag, env, want string }{

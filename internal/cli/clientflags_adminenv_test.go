@@ -8,11 +8,12 @@ import (
 
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/devcluster"
+	"github.com/kvorum/kvorum/internal/ops/updir"
 )
 
 func TestAdminEnvBesideALocalCluster(t *testing.T) {
 	t.Chdir(t.TempDir())
-	up, err := devcluster.Open(devcluster.Config{Dir: devcluster.DefaultDir, Nodes: 1})
+	up, err := devcluster.Open(devcluster.Config{Dir: updir.DefaultDir, Nodes: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,7 +24,7 @@ func TestAdminEnvBesideALocalCluster(t *testing.T) {
 		t.Skip(err)
 	}
 	defer control.Close()
-	err = os.WriteFile(filepath.Join(devcluster.DefaultDir, "up.control"), []byte("socket"), 0o600)
+	err = os.WriteFile(filepath.Join(updir.DefaultDir, "up.control"), []byte("socket"), 0o600)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +41,7 @@ func TestAdminEnvBesideALocalCluster(t *testing.T) {
 	const production = "https://production.example:2379"
 	check("prod", production, "", true)
 	check("prod", production, production, false)
-	check("prod", devcluster.Endpoints(devcluster.DefaultDir)[0], "", false)
+	check("prod", updir.Endpoints(updir.DefaultDir)[0], "", false)
 	check("", production, "", false)
 	control.Close()
 	check("prod", production, "", false)

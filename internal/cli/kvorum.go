@@ -4,14 +4,12 @@ import (
 	"os"
 	"slices"
 
-	"github.com/kvorum/kvorum/internal/cli/admincmd"
 	"github.com/kvorum/kvorum/internal/cli/backupcmd"
-	"github.com/kvorum/kvorum/internal/cli/keycmd"
-	"github.com/kvorum/kvorum/internal/cli/leasecmd"
+	"github.com/kvorum/kvorum/internal/cli/checkcmd"
+	"github.com/kvorum/kvorum/internal/cli/ctl"
 	"github.com/kvorum/kvorum/internal/cli/migratecmd"
 	"github.com/kvorum/kvorum/internal/cli/program"
 	"github.com/kvorum/kvorum/internal/cli/servecmd"
-	"github.com/kvorum/kvorum/internal/cli/statuscmd"
 	"github.com/kvorum/kvorum/internal/cli/toolcmd"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/node/daemon"
@@ -28,9 +26,8 @@ Exit status: 1 no, 2 usage error, 4 unavailable, 5 denied; see "kvorum help exit
   kvorum put greeting hello
   kvorum get greeting
   kvorum status`,
-	Commands: slices.Concat(toolcmd.Commands, servecmd.Commands, statuscmd.Commands,
-		keycmd.Commands, leasecmd.Commands, admincmd.Commands, backupcmd.Commands,
-		migratecmd.Commands),
+	Commands: slices.Concat(toolcmd.Commands, servecmd.Commands, ctl.Kvorumctl.Commands,
+		backupcmd.Commands, checkcmd.Commands, migratecmd.Commands),
 	IsMemberFlag: func(name string) bool { return config.Lookup(name) != nil },
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/handshake"
-	"github.com/kvorum/kvorum/internal/raft/history"
+	"github.com/kvorum/kvorum/internal/raft/historyfile"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/raftlog"
@@ -113,7 +113,7 @@ func ObserveDisk(files vfs.FS, dir, logDir string, last Failure) (Disk, datadir.
 	h := &d.Holdings
 	h.Intact = id.Complete && d.State != Damaged
 	id.LogDir = cmp.Or(id.LogDir, logDir)
-	if saved, err := history.ReadStopped(files, id.LogPath(files, dir)); err == nil {
+	if saved, err := historyfile.ReadStopped(files, id.LogPath(files, dir)); err == nil {
 		h.History = &saved
 		h.Intact = h.Intact && (saved.HasEntries() || handshake.BeganWithKeys(id))
 	}

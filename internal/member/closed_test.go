@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
 )
 
@@ -71,7 +72,7 @@ func TestRecoveryCopiesOnlyClosedDatabases(t *testing.T) {
 	}
 	member := restore.Survivor{DataDir: "data", Store: store.Options{FS: &copyWatcher{FS: fs}}}
 	_, err := member.Recover(t.Context(),
-		&restore.Job{Plan: restore.NewPlan(), Source: restore.Directory{Path: "data"}})
+		&restore.Job{Plan: restoreplan.New(), Source: restore.Directory{Path: "data"}})
 	if err != nil {
 		t.Error(err)
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/cluster/membership"
-	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/access"
 	"github.com/kvorum/kvorum/internal/member/admission"
@@ -204,8 +204,8 @@ const (
 	DefaultPeerURL         = "http://localhost:2380"
 	DefaultTickInterval    = 100 * time.Millisecond
 	DefaultElectionTicks   = 10
-	DefaultMaxRequestBytes = command.DefaultMaxRequestBytes
-	DefaultMaxTxnOps       = command.DefaultMaxTxnOps
+	DefaultMaxRequestBytes = keyspace.DefaultMaxRequestBytes
+	DefaultMaxTxnOps       = keyspace.DefaultMaxTxnOps
 	// DefaultWatchProgressInterval is etcd's default. MinWatchProgressInterval is the minimum.
 	DefaultWatchProgressInterval = 10 * time.Minute
 	MinWatchProgressInterval     = 100 * time.Millisecond

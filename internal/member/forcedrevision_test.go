@@ -9,7 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/member"
-	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
 )
 
@@ -33,7 +33,7 @@ func TestForceNewClusterSkipsLostRevisions(t *testing.T) {
 			t.Fatal(err)
 		}
 		<-a.Ready()
-		if got := a.Local.Revision(); got != before+restore.RevisionBump {
+		if got := a.Local.Revision(); got != before+restoreplan.RevisionBump {
 			t.Errorf("forced: %t: revision %d follows %d", force, got, before)
 		}
 		if id, err := a.Dir.Read(); err != nil || !id.Forced {

@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/replica"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -70,7 +71,7 @@ func (s *Server) prepareForceNewCluster(have *datadir.Identity) (*replica.Alone,
 	if table.IsRehearsal() {
 		lineage = store.RehearsalLineage + lineage
 	}
-	change := store.MemberChange{Lineage: lineage, Bump: restore.RevisionBump}
+	change := store.MemberChange{Lineage: lineage, Bump: restoreplan.RevisionBump}
 	return &replica.Alone{Note: note, Context: store.EncodeMemberChange(change)}, nil
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 	"github.com/kvorum/kvorum/internal/util/level"
@@ -46,7 +47,7 @@ func TestRecoveryReplaysBeyondTheCommitIndex(t *testing.T) {
 	hard.Commit = new(uint64(1))
 	membertest.MustSucceed(t)(nil,
 		errors.Join(log.Append(raftlog.Batch{HardState: hard}), log.Close()))
-	job := &restore.Job{Plan: restore.NewPlan(), Source: restore.Directory{Path: m.Config.DataDir}}
+	job := &restore.Job{Plan: restoreplan.New(), Source: restore.Directory{Path: m.Config.DataDir}}
 	membertest.MustSucceed(t)(nil, job.DryRun(t.Context(), store.Options{FS: fs, Dir: "recovered"}))
 	if got := job.Plan.Stores[0].Contents; got.Keys != 1 {
 		t.Errorf("recovered %v", got)

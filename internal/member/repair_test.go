@@ -7,10 +7,10 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/kvorum/kvorum/internal/cluster/health"
+	"github.com/kvorum/kvorum/internal/cluster/rpcext"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
 	"github.com/kvorum/kvorum/internal/member"
-	"github.com/kvorum/kvorum/internal/member/maintenance"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/replica"
 )
@@ -63,7 +63,7 @@ func TestTwoMembersVoteWithoutDatabases(t *testing.T) {
 			t.Errorf("%s reports %v, or fails its liveness probe", m.Config.Name, o)
 		}
 		ctx := metadata.NewIncomingContext(t.Context(),
-			metadata.Pairs(maintenance.RepairKey, m.Local.ID().String()))
+			metadata.Pairs(rpcext.RepairKey, m.Local.ID().String()))
 		membertest.WaitFor(t, "the repair", func() bool {
 			_, err := c.Members[0].Maintenance.Defragment(ctx, nil)
 			return err == nil

@@ -11,6 +11,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 )
@@ -107,7 +108,7 @@ func TestLastCopyWithUnreadableLog(t *testing.T) {
 		DataDir: m.Config.DataDir, PeerURLs: m.Config.InitialCluster[m.Config.Name],
 		Store: store.Options{FS: crashed.Config.FS},
 	}.Recover(t.Context(), &restore.Job{
-		Plan:   &restore.Plan{Stores: []*restore.Store{{Action: restore.Restore}}},
+		Plan:   &restoreplan.Plan{Stores: []*restoreplan.Store{{Action: restoreplan.Restore}}},
 		Source: restore.Salvage{Directory: restore.Directory{Path: m.Config.DataDir}},
 	}))
 	crashed.Config.FS.(*simdisk.FS).SetHook(nil)

@@ -15,10 +15,10 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/internal/cluster/rpcext"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/access"
-	"github.com/kvorum/kvorum/internal/member/maintenance"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/internal/testutil/simdisk"
@@ -102,7 +102,7 @@ func TestSurvivorServesAllButItsUnconfirmedEntries(t *testing.T) {
 		t.Fatalf("version %d with %d unconfirmed entries, error %v", version, unconfirmed, err)
 	}
 	err = survivor.Snapshots.Snapshot(t.Context(), func(r *pb.SnapshotResponse) error {
-		if got := maintenance.UnconfirmedOf(r); got != uint64(unconfirmed) {
+		if got := rpcext.UnconfirmedOf(r); got != uint64(unconfirmed) {
 			t.Errorf("the snapshot reports %d unconfirmed entries, want %d", got, unconfirmed)
 		}
 		return nil

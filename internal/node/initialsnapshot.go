@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -60,7 +61,7 @@ func (e joiner) findInitialState(
 	ctx context.Context, cluster *bootstrap.Cluster,
 ) (initialState, error) {
 	if cluster == nil {
-		return initialState{revision: restore.ClockRevision(time.Now())}, nil
+		return initialState{revision: restoreplan.ClockRevision(time.Now())}, nil
 	}
 	at := []bootstrap.Address{cluster.Address()}
 	for _, m := range cluster.Members {
@@ -107,7 +108,7 @@ func (e joiner) withInitialSnapshot(
 	cfg.CreateDatabase = func(dir string, pos group.Position, members []store.Member) error {
 		cfg.Logger.Info("restoring a snapshot for the new cluster", "file", path)
 		job := restore.Job{
-			Plan: restore.NewPlan(), Revisions: restore.Revisions{Start: start.revision},
+			Plan: restoreplan.New(), Revisions: restore.Revisions{Start: start.revision},
 			Source: &migration.SnapshotFile{FS: cfg.FS, Path: path},
 			Review: func(l *restore.Loaded) error {
 				return cmp.Or(checkPlainRestore(ctx, cfg, l),

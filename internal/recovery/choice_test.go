@@ -7,12 +7,12 @@ import (
 
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/raft/history"
-	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 func TestDecisionOnTheNewestSource(t *testing.T) {
-	const bump = restore.RevisionBump
+	const bump = restoreplan.RevisionBump
 	member := func(term, index uint64, revision int64) *Source {
 		return &Source{Report: Report{State: Stopped, Term: term, Index: index, Revision: revision}}
 	}

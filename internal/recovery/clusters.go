@@ -14,9 +14,10 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/logical"
 	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/member"
-	"github.com/kvorum/kvorum/internal/recovery/snapshotfile"
+	"github.com/kvorum/kvorum/internal/ops/snapshotfile"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/internal/util/textutil"
@@ -68,7 +69,7 @@ func (c Clusters) FromArchive(ctx context.Context, l *restore.Loaded, root *rest
 	for _, e := range entries {
 		switch {
 		case e.Deleted():
-			c.note(e, restore.Skip, "deleted before the restore point; to bring it back, run "+
+			c.note(e, restoreplan.Skip, "deleted before the restore point; to bring it back, run "+
 				"\"kvorum cluster create\" with --from-archive")
 		case !e.Active():
 		case c.All:
@@ -121,7 +122,7 @@ func (c Clusters) FromSnapshots(ctx context.Context, l *restore.Loaded, dir stri
 		added[e.ID] = e.Record()
 		tenant := e.TenantIn(known)
 		job := &restore.Job{Source: &migration.SnapshotFile{
-			FS: vfs.Default, Path: snapshotfile.ClusterFile(dir, e),
+			FS: vfs.Default, Path: snapshotfile.ClusterFile(dir, e.Name, e.ID),
 		}}
 		if f := c.Job.Fencing; f != nil && f.Archive != nil {
 			tenant.AddEvidence(ctx, job, nil, f.Archive)
@@ -134,7 +135,9 @@ func (c Clusters) FromSnapshots(ctx context.Context, l *restore.Loaded, dir stri
 			continue
 		}
 		if c.leaveOutLater(e, entries); !c.mayMoveBack(e) {
-			c.Job.Plan.Reservations = append(c.Job.Plan.Reservations, e.Reserve)
+			c.Job.Plan.Reservations = append(c.Job.Plan.Reservations, func(dir string) error {
+				return e.Reserve(vfs.Default, dir)
+			})
 		}
 	}
 	return l.Store.ImportCatalog(added)
@@ -159,7 +162,9 @@ func (c Clusters) keepDrains(l *restore.Loaded, hasClusters bool) error {
 		plan.Warn("failed to read the list of drained machines; repeat any drain since the "+
 			"snapshot: %v", err)
 	case drains.Found():
-		plan.Reservations = append(plan.Reservations, drains.Save)
+		plan.Reservations = append(plan.Reservations, func(dir string) error {
+			return drains.Save(vfs.Default, dir)
+		})
 	case hasClusters && kept == "":
 		plan.Losses = append(plan.Losses, "Machines that were drained since the snapshot may "+
 			"receive logical clusters again: check \"kvorum cluster machines\".")
@@ -216,12 +221,12 @@ func (c Clusters) leaveOut(e *logical.Entry, reason string) {
 	switch kept := datadir.LastSetAside(vfs.Default, c.Member.DataDir); {
 	case !e.Active():
 	case e.IsStored(vfs.Default, c.Member.DataDir) && !awaitsSetAside:
-		c.note(e, restore.Keep, "not restored; the current data stays in place")
+		c.note(e, restoreplan.Keep, "not restored; the current data stays in place")
 	case c.mayMoveBack(e):
-		c.note(e, restore.Skip, "set aside with --all, but not restored: restore all stores, or "+
-			"move "+filepath.Join(kept, datadir.ClustersDir)+" back before you start the member")
+		c.note(e, restoreplan.Skip, "set aside with --all, but not restored: restore all stores, "+
+			"or move "+filepath.Join(kept, datadir.ClustersDir)+" back before you start the member")
 	default:
-		c.note(e, restore.Skip, reason)
+		c.note(e, restoreplan.Skip, reason)
 	}
 }
 
@@ -249,7 +254,7 @@ func (c Clusters) distribute(
 	if seed == c.Member.Name {
 		c.restoreHere(ctx, e, job, c.DryRun)
 	} else {
-		c.note(e, restore.Elsewhere, "restored by this command on member "+seed)
+		c.note(e, restoreplan.Elsewhere, "restored by this command on member "+seed)
 	}
 }
 
@@ -258,8 +263,8 @@ func (c Clusters) distribute(
 func (c Clusters) restoreHere(
 	ctx context.Context, e *logical.Entry, job *restore.Job, preview bool,
 ) {
-	whole, s := c.Job.Plan, c.note(e, restore.Restore, "")
-	job.Plan = &restore.Plan{Stores: []*restore.Store{s}, Rehearsal: whole.Rehearsal}
+	whole, s := c.Job.Plan, c.note(e, restoreplan.Restore, "")
+	job.Plan = &restoreplan.Plan{Stores: []*restoreplan.Store{s}, Rehearsal: whole.Rehearsal}
 	job.Revisions, job.ReviveAccess = c.Job.Revisions, c.Job.ReviveAccess
 	job.Highest.Raise(restore.Highest{Revision: max(e.FirstRevision, e.LastRevision)})
 	if f := c.Job.Fencing; f == nil {
@@ -272,7 +277,7 @@ func (c Clusters) restoreHere(
 	}
 	if f := c.Job.Fencing; f != nil && f.Archive != nil {
 		job.Fencing.Archive = e.Archive(f.Archive)
-		if whole.Stores[0].Action != restore.Restore { // otherwise the root's fence includes it
+		if whole.Stores[0].Action != restoreplan.Restore { // otherwise the root's fence includes it
 			whole.Fences = append(whole.Fences, "the archive of "+e.Name)
 		}
 	}
@@ -283,7 +288,7 @@ func (c Clusters) restoreHere(
 	}
 	defer addWarnings()
 	if err := c.estimate(ctx, job, preview); err != nil {
-		s.Action, s.Reason = restore.Fail, textutil.OneLine(err.Error())
+		s.Action, s.Reason = restoreplan.Fail, textutil.OneLine(err.Error())
 	}
 	s.Create = func(ctx context.Context, dir string) error {
 		c.Show("restoring logical cluster %s", e.Name)
@@ -310,7 +315,7 @@ func (c Clusters) estimate(ctx context.Context, job *restore.Job, preview bool) 
 	return job.DryRun(ctx, opts)
 }
 
-func (c Clusters) note(e *logical.Entry, a restore.Action, reason string) *restore.Store {
+func (c Clusters) note(e *logical.Entry, a restoreplan.Action, reason string) *restoreplan.Store {
 	return c.Job.Plan.Add(e.Name, a, reason)
 }
 

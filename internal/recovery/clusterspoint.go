@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/feature/logical"
-	"github.com/kvorum/kvorum/internal/recovery/snapshotfile"
+	"github.com/kvorum/kvorum/internal/ops/snapshotfile"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -37,7 +37,7 @@ func (c Clusters) recordArchivePoint(
 func (c Clusters) recordSnapshotsPoint(entries []*logical.Entry, dir string) error {
 	var failures error
 	digest := c.digest(entries, func(e *logical.Entry) uint64 {
-		index, err := snapshotfile.Index(snapshotfile.ClusterFile(dir, e))
+		index, err := snapshotfile.Index(snapshotfile.ClusterFile(dir, e.Name, e.ID))
 		failures = errors.Join(failures, err)
 		return index
 	})

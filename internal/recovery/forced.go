@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/recovery/inspect"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -40,7 +41,7 @@ func OptionsOf(n *node.Config) (o Options, err error) {
 
 // PlanForced returns the plan of --force-new-cluster for a stopped member, or the reason why the
 // member would not carry it out. It changes no data.
-func PlanForced(ctx context.Context, cfg *node.Config) (*restore.Plan, error) {
+func PlanForced(ctx context.Context, cfg *node.Config) (*restoreplan.Plan, error) {
 	path := cfg.Server.DataDir
 	if migration.HasEtcdData(vfs.Default, path) {
 		return planForcedEtcd(cfg)
@@ -87,7 +88,7 @@ func PlanForced(ctx context.Context, cfg *node.Config) (*restore.Plan, error) {
 }
 
 // planForcedEtcd is PlanForced for a member whose Raft log is still in etcd's format.
-func planForcedEtcd(cfg *node.Config) (*restore.Plan, error) {
+func planForcedEtcd(cfg *node.Config) (*restoreplan.Plan, error) {
 	dir, err := etcddir.Open(vfs.Default, cfg.Server.DataDir, cfg.Server.LogDir)
 	if err != nil {
 		return nil, err

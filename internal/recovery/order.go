@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/kvorum/kvorum/internal/raft/history"
-	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -30,7 +30,7 @@ func compare(a, b *Source) int {
 // by RevisionBump and starts a new log. The terms and indexes are then unrelated.
 func shareLog(a, b *Source) bool {
 	gap := a.Revision - b.Revision
-	return max(gap, -gap) <= restore.RevisionBump/2
+	return max(gap, -gap) <= restoreplan.RevisionBump/2
 }
 
 // overrules reports whether s has committed entries that other lacks. Raft's rule protects those

@@ -14,7 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
-	"github.com/kvorum/kvorum/internal/raft/history"
+	"github.com/kvorum/kvorum/internal/raft/historyfile"
 	"github.com/kvorum/kvorum/internal/recovery/inspect"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
@@ -323,7 +323,7 @@ func (s *Survey) readDirectory(source *Source, path string) error {
 			datadir.LogPath(vfs.Default, path))
 	}
 	logDir := dir.Identity.LogPath(vfs.Default, path)
-	if h, err := history.ReadStopped(vfs.Default, logDir); err == nil {
+	if h, err := historyfile.ReadStopped(vfs.Default, logDir); err == nil {
 		source.history = &h
 	}
 	if r.State != nil && r.Log != nil {

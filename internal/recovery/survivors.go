@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/recovery/inspect"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -29,7 +30,8 @@ func (c Clusters) FromSurvivors(ctx context.Context, root *Survey, l *restore.Lo
 	if l != nil {
 		records = l.Store.Catalog().Records
 	}
-	if c.Job.Plan.Stores[0].Action == restore.Keep { // it may not have run since its own recovery
+	if c.Job.Plan.Stores[0].Action == restoreplan.Keep {
+		// It may not have run since its own recovery.
 		records = root.Sources[0].catalog.Records
 	} else if len(records) > 0 {
 		root.addMachines(ctx, inspect.MembersOf(l.Store.Members()))
@@ -47,7 +49,7 @@ func (c Clusters) FromSurvivors(ctx context.Context, root *Survey, l *restore.Lo
 		}
 	}
 	for _, e := range entries {
-		planned := slices.ContainsFunc(c.Job.Plan.Stores, func(s *restore.Store) bool {
+		planned := slices.ContainsFunc(c.Job.Plan.Stores, func(s *restoreplan.Store) bool {
 			return s.Name == e.Name
 		})
 		if e.Active() && !planned && (o.Cluster == "" || o.Cluster == e.Name) {
@@ -65,7 +67,9 @@ func (c Clusters) FromSurvivors(ctx context.Context, root *Survey, l *restore.Lo
 // unplan removes a logical cluster from the plan.
 func (c Clusters) unplan(name string) {
 	p := c.Job.Plan
-	p.Stores = slices.DeleteFunc(p.Stores, func(s *restore.Store) bool { return s.Name == name })
+	p.Stores = slices.DeleteFunc(p.Stores, func(s *restoreplan.Store) bool {
+		return s.Name == name
+	})
 	p.Losses = slices.DeleteFunc(p.Losses, func(loss string) bool {
 		return strings.HasPrefix(loss, name+": ")
 	})
@@ -84,35 +88,36 @@ func (c Clusters) recoverOne(ctx context.Context, root *Survey, e *logical.Entry
 	}
 	switch procedure := ProcedureOf(err); {
 	case procedure == NoRecovery && conflict:
-		c.note(e, restore.Keep, "the copies have conflicting histories, and one side has a "+
+		c.note(e, restoreplan.Keep, "the copies have conflicting histories, and one side has a "+
 			"quorum: compare them with \"kvorum conflict\"")
 	case procedure == NoRecovery, procedure == StartMembers:
-		c.note(e, restore.Keep, "a quorum of this logical cluster survives")
+		c.note(e, restoreplan.Keep, "a quorum of this logical cluster survives")
 		if procedure == StartMembers && s.Newest().State == Restorable {
 			c.Job.Plan.Warn("%s: the archive has newer data than the members reported: if that "+
 				"remains so, pass --cluster %[1]s and --from archive", e.Name)
 		}
 	case procedure == RecoverElsewhere:
-		c.note(e, restore.Elsewhere, fmt.Sprintf("machine %s has the newest copy: once it "+
+		c.note(e, restoreplan.Elsewhere, fmt.Sprintf("machine %s has the newest copy: once it "+
 			"belongs to a working root, stop it and run \"kvorum recover --all\" there",
 			source.Name))
 	case !c.All:
-		c.note(e, restore.Skip, "this logical cluster has lost its quorum, and is left out: pass "+
-			"--all to recover it")
+		c.note(e, restoreplan.Skip, "this logical cluster has lost its quorum, and is left out: "+
+			"pass --all to recover it")
 	case procedure == RestoreSnapshot && slices.ContainsFunc(s.Sources, (*Source).hasData):
-		c.note(e, restore.Fail, strings.Join(append(s.problems(),
+		c.note(e, restoreplan.Fail, strings.Join(append(s.problems(),
 			"select a copy with --from and --cluster "+e.Name), "; "))
 	case procedure == RestoreSnapshot:
-		c.note(e, restore.Fail, "no copy was found: start its machines, pass --archive, or "+
+		c.note(e, restoreplan.Fail, "no copy was found: start its machines, pass --archive, or "+
 			"delete the logical cluster and create it with --from-snapshot")
 	case err != nil && from != "":
-		c.note(e, restore.Fail, err.Error())
+		c.note(e, restoreplan.Fail, err.Error())
 	case procedure == ResolveCorruption:
-		c.note(e, restore.Fail, strings.Join(append(s.problems(), "pass --salvage and --cluster "+
-			e.Name+" to recover what is readable, pass --archive, or delete the logical cluster "+
-			"and create it with --from-snapshot"), "; "))
+		c.note(e, restoreplan.Fail,
+			strings.Join(append(s.problems(), "pass --salvage and --cluster "+
+				e.Name+" to recover what is readable, pass --archive, or delete the logical "+
+				"cluster and create it with --from-snapshot"), "; "))
 	case err != nil:
-		c.note(e, restore.Fail, strings.Join(append(s.problems(),
+		c.note(e, restoreplan.Fail, strings.Join(append(s.problems(),
 			err.Error()+" and --cluster "+e.Name), "; "))
 	default:
 		c.restoreHere(ctx, e, &restore.Job{
@@ -247,7 +252,7 @@ func (s *Survey) addMachines(ctx context.Context, members []memberops.Member) {
 
 // CheckGivenUp surveys the stores of which a plan gives up this machine's copy, and adds warnings.
 // copies belong to the stores that follow the root.
-func CheckGivenUp(ctx context.Context, o Options, p *restore.Plan, copies []Copy) error {
+func CheckGivenUp(ctx context.Context, o Options, p *restoreplan.Plan, copies []Copy) error {
 	o.skipOldCopies = true // an operator may delete them on the same advice
 	root, err := Inspect(ctx, o)
 	if err != nil { // it must remain possible to move a broken directory
@@ -260,7 +265,7 @@ func CheckGivenUp(ctx context.Context, o Options, p *restore.Plan, copies []Copy
 	}
 	for i, store := range p.Stores {
 		s := root
-		if store.Action == restore.Keep {
+		if store.Action == restoreplan.Keep {
 			continue
 		} else if i > 0 {
 			s = root.surveyCluster(ctx, copies[i-1].Entry, true)

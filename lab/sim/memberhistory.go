@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/raft/history"
+	"github.com/kvorum/kvorum/internal/raft/historyfile"
 	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 	"github.com/kvorum/kvorum/internal/util/disk"
 )
@@ -24,7 +25,7 @@ func writeHistory(fs *simdisk.FS, encoded []byte) {
 
 // readHistory returns the history on a disk, or nil.
 func readHistory(fs *simdisk.FS) *history.History {
-	h, err := history.Read(fs, logDir)
+	h, err := historyfile.Read(fs, logDir)
 	if err != nil {
 		return nil
 	}

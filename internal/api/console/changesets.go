@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/client/keyspb"
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 )
 
 const (
@@ -53,7 +53,7 @@ func (h *handler) changeSets(q *query) (any, error) {
 		Limit: int64(q.limit(defaultSetChanges, maxSetChanges)), Serializable: q.stale(),
 		Since: h.since(q), Until: &keyspb.Moment{Revision: q.number("until", 0, 0)},
 	}
-	req.Key, req.RangeEnd = mvcc.PrefixRange(q.text("prefix"))
+	req.Key, req.RangeEnd = keyspace.PrefixRange(q.text("prefix"))
 	if q.err != nil {
 		return nil, nil
 	}

@@ -8,6 +8,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/internal/api/etcd"
+	"github.com/kvorum/kvorum/internal/cluster/latency"
+	"github.com/kvorum/kvorum/internal/cluster/traffic"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -17,7 +19,6 @@ import (
 	"github.com/kvorum/kvorum/internal/member/maintenance"
 	"github.com/kvorum/kvorum/internal/member/monitor"
 	"github.com/kvorum/kvorum/internal/member/peerrpc"
-	"github.com/kvorum/kvorum/internal/member/traffic"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -115,7 +116,7 @@ type MaintenanceService interface {
 type MonitorService interface {
 	View(context.Context) monitor.ClusterView
 	OwnView(context.Context) monitor.MemberView
-	Top(ctx context.Context, from, to time.Time, limit int) (monitor.Top, error)
+	Top(ctx context.Context, from, to time.Time, limit int) (latency.Top, error)
 	LocalTop(from, to time.Time) traffic.Report
 	KubernetesResources() (_ []monitor.Resource, quotaBytes int64)
 }

@@ -8,7 +8,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 )
 
 const (
@@ -121,7 +121,7 @@ func (h *handler) readable(ctx context.Context, prefix string) (out []keyRange, 
 	if err != nil {
 		return nil, err
 	}
-	key, end := mvcc.PrefixRange(prefix)
+	key, end := keyspace.PrefixRange(prefix)
 	for _, r := range allowed.Read {
 		if bytes.Compare(r.Key, key) < 0 {
 			r.Key = key

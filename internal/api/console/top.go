@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/member/traffic"
+	"github.com/kvorum/kvorum/internal/cluster/traffic"
 )
 
 const (

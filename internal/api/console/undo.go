@@ -5,9 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"net/http"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
@@ -283,7 +287,7 @@ func (u *undoRun) finish(ctx context.Context, file *planFile, saved *subtree.Sav
 		}
 	}
 	a := subtree.Applier{
-		Source: u.source, Execute: u.member.Keys.Txn, SkipConflicts: true, Saved: saved,
+		Source: u.source, Execute: u.execute, SkipConflicts: true, Saved: saved,
 		Progress: func(applied int) { u.progress(fmt.Sprintf("%d keys changed", applied)) },
 	}
 	err = a.Apply(ctx, changes, schedule)
@@ -312,4 +316,13 @@ func (u *undoRun) progress(text string) {
 func (u *undoRun) writeLine(line any) {
 	u.out.count++
 	_ = u.out.write(func() error { return terminal.PrintJSON(u.out.w, line) })
+}
+
+// execute implements subtree.Applier.Execute.
+func (u *undoRun) execute(ctx context.Context, txn *pb.TxnRequest) (*pb.TxnResponse, error) {
+	resp, err := u.member.Keys.Txn(ctx, txn)
+	if errors.Is(err, lease.ErrNotFound) {
+		err = rpctypes.ErrGRPCLeaseNotFound
+	}
+	return resp, err
 }

@@ -2,7 +2,7 @@ package console
 
 import (
 	"github.com/kvorum/kvorum/client/keyspb"
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 )
 
 const undoCheckPath = dataPath + "undo-check"
@@ -15,7 +15,7 @@ type undoCheck struct {
 func (h *handler) undoCheck(q *query) (any, error) {
 	req := &keyspb.UndoCheckRequest{Key: []byte(q.text("key"))}
 	if isOn(q.text("prefix")) {
-		req.Key, req.RangeEnd = mvcc.PrefixRange(q.text("key"))
+		req.Key, req.RangeEnd = keyspace.PrefixRange(q.text("key"))
 	}
 	resp, err := h.member.Keys.CheckUndo(q.r.Context(), req)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/member/access"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
 	"github.com/kvorum/kvorum/internal/util/disk"
@@ -160,7 +160,7 @@ func (h *handler) readablePlans(ctx context.Context) ([]unfinishedUndo, error) {
 
 // coversPrefix reports whether ranges that do not touch each other include all keys with a prefix.
 func coversPrefix(ranges []access.KeyRange, prefix []byte) bool {
-	key, end := mvcc.PrefixRange(string(prefix))
+	key, end := keyspace.PrefixRange(string(prefix))
 	isUnbounded := func(end []byte) bool { return string(end) == "\x00" }
 	return slices.ContainsFunc(ranges, func(r access.KeyRange) bool {
 		reachesEnd := isUnbounded(r.End) || (!isUnbounded(end) && bytes.Compare(end, r.End) <= 0)

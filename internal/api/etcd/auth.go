@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/kvorum/kvorum/client/memberspb"
+	"github.com/kvorum/kvorum/internal/cluster/rpcext"
 	"github.com/kvorum/kvorum/internal/member/access"
 )
 
@@ -29,7 +30,7 @@ func (s *authServer) Authenticate(
 func (s *authServer) UserChangePassword(
 	ctx context.Context, req *pb.AuthUserChangePasswordRequest,
 ) (*pb.AuthUserChangePasswordResponse, error) {
-	if metadata.ValueFromIncomingContext(ctx, access.RequirePasswordKey) != nil {
+	if metadata.ValueFromIncomingContext(ctx, rpcext.RequirePasswordKey) != nil {
 		ctx = access.RequirePassword(ctx)
 	}
 	return s.AuthServer.UserChangePassword(ctx, req)

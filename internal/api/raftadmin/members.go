@@ -19,10 +19,6 @@ import (
 // pollInterval is how often the member table is checked while waiting for a change.
 const pollInterval = 50 * time.Millisecond
 
-// ForceKey is the gRPC metadata key that sets Change.Force if its value is "true". The request
-// messages are those of the original service, and have no field for it.
-const ForceKey = "kvorum-force"
-
 // AddVoter adds a member that is promoted once it has started and caught up. For an existing
 // member, it promotes a learner or updates the address. The operation completes when the member is
 // a voter.
@@ -111,7 +107,8 @@ func (s *Service) change(
 			return uint64(table.ConfigIndex), nil
 		}
 		c.If = table.ConfigIndex
-		c.Force = slices.Contains(metadata.ValueFromIncomingContext(ctx, ForceKey), "true")
+		c.Force = slices.Contains(metadata.ValueFromIncomingContext(ctx, raftadminpb.ForceKey),
+			"true")
 		table, err = s.member.Change(ctx, c)
 		switch {
 		case err == nil:

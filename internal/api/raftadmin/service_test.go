@@ -396,7 +396,7 @@ func TestLeaderHealth(t *testing.T) {
 		check := func(when string, want healthpb.HealthCheckResponse_ServingStatus) {
 			t.Helper()
 			synctest.Wait()
-			if got := health[LeaderHealth]; got != want {
+			if got := health[raftadminpb.LeaderHealth]; got != want {
 				t.Errorf("%s: %s", when, got)
 			}
 		}

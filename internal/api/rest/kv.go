@@ -18,7 +18,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/member/admission"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -313,7 +313,7 @@ func (c *call) delete() error {
 	}
 	del := &pb.DeleteRangeRequest{Key: c.key}
 	if c.prefix {
-		del.Key, del.RangeEnd = mvcc.PrefixRange(string(c.key))
+		del.Key, del.RangeEnd = keyspace.PrefixRange(string(c.key))
 	}
 	var revision, deleted int64
 	compares, err := c.compares()

@@ -19,7 +19,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/replica"
@@ -296,7 +296,7 @@ func FuzzParse(f *testing.F) {
 		}
 		if c.parse() == nil {
 			c.compares()
-			mvcc.PrefixRange(string(c.key))
+			keyspace.PrefixRange(string(c.key))
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -44,7 +44,7 @@ type listing struct {
 
 // list responds with the keys that have the prefix, all read at one revision.
 func (c *call) list() error {
-	key, end := mvcc.PrefixRange(string(c.key))
+	key, end := keyspace.PrefixRange(string(c.key))
 	if c.after != nil {
 		key = append(slices.Clone(c.after), 0)
 	}

@@ -10,6 +10,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/kv/watch"
@@ -65,7 +66,7 @@ func (c *call) watch(h *kvHandler) error {
 	defer h.watches.Release(client)
 	spec := watch.Spec{Key: c.key, Start: c.rev}
 	if c.prefix {
-		spec.Key, spec.End = mvcc.PrefixRange(string(c.key))
+		spec.Key, spec.End = keyspace.PrefixRange(string(c.key))
 	}
 	var resumed int64
 	if last := c.request.Header.Get("Last-Event-ID"); last != "" {
@@ -130,7 +131,7 @@ func (w *watcher) begin() error {
 func (w *watcher) checkRestored() error {
 	key := w.key
 	if w.prefix {
-		key, _ = mvcc.PrefixRange(string(w.key))
+		key, _ = keyspace.PrefixRange(string(w.key))
 	}
 	now, err := w.member.Keys.Range(w.request.Context(),
 		&pb.RangeRequest{Key: key, CountOnly: true})

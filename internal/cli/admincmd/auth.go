@@ -13,8 +13,8 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
+	"github.com/kvorum/kvorum/internal/cluster/rpcext"
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/member/access"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/secret"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -32,7 +32,8 @@ func newAuthCall(
 	) (*cmdutil.Result, error) {
 		text, value, err := call(ctx, conn, args)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", strings.TrimPrefix(cmd.CommandPath(), "kvorum "), err)
+			return nil, fmt.Errorf("%s: %w",
+				strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" "), err)
 		}
 		return &cmdutil.Result{Object: value, Text: text}, nil
 	}}
@@ -238,7 +239,7 @@ command prompts for the password or reads it from standard input. It fails for a
 with --no-password.`,
 		"  kvorum user passwd alice", []string{"NAME"},
 		func(ctx context.Context, c *client.Client, args []string) (string, any, error) {
-			ctx = metadata.AppendToOutgoingContext(ctx, access.RequirePasswordKey, "true")
+			ctx = metadata.AppendToOutgoingContext(ctx, rpcext.RequirePasswordKey, "true")
 			_, err := client.AuthRequest(ctx, c, pb.AuthClient.UserChangePassword,
 				&pb.AuthUserChangePasswordRequest{Name: args[0], Password: password})
 			// The error has no gRPC code of its own.

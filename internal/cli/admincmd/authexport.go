@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -102,8 +103,8 @@ func encodePolicy(p policy, asJSON bool) ([]byte, error) {
 		err = errors.New("a name would change")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the export could not be imported again (%w); check \"kvorum user "+
-			"list\" and \"kvorum role list\" for unusual names", err)
+		return nil, progname.Errorf("the export could not be imported again (%w); check \"kvorum "+
+			"user list\" and \"kvorum role list\" for unusual names", err)
 	}
 	return text.Bytes(), nil
 }

@@ -17,8 +17,9 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/util/budget"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
@@ -165,7 +166,9 @@ var (
 	wrongType    = textutil.Regexp(`(?s)cannot unmarshal .*`)
 )
 
-const policyExample = `; for the format, see "kvorum auth import --help"`
+func policyExample() string {
+	return progname.Adapt(`; for the format, see "kvorum auth import --help"`)
+}
 
 // parsePolicy reads YAML or JSON, in UTF-8 or in UTF-16 with a byte order mark.
 func parsePolicy(data []byte) (policy, error) {
@@ -178,11 +181,11 @@ func parsePolicy(data []byte) (policy, error) {
 	case ok:
 		text := unknownField().ReplaceAllString(typeErr.Errors[0], `unknown field "$1"`)
 		return policy{}, errors.New(
-			wrongType().ReplaceAllString(text, "the value has the wrong type") + policyExample)
+			wrongType().ReplaceAllString(text, "the value has the wrong type") + policyExample())
 	case err != nil && err != io.EOF:
 		return policy{}, err
 	case f.Users == nil && f.Roles == nil && f.Quotas == nil:
-		return policy{}, errors.New("the file has no users, roles or quotas" + policyExample)
+		return policy{}, errors.New("the file has no users, roles or quotas" + policyExample())
 	}
 	for {
 		var next any // nil for the empty document after a final "---"
@@ -332,13 +335,12 @@ func (e quotaEntry) addTo(quotas map[string]limits) error {
 	if err != nil {
 		return fmt.Errorf("max_bytes %q: %w", e.MaxBytes, err)
 	}
-	change := command.QuotaChange{Prefix: *prefix, MaxKeys: e.MaxKeys, MaxBytes: maxBytes}
 	switch _, exists := quotas[*prefix]; {
 	case exists:
 		return fmt.Errorf("the prefix %q already has a quota; remove one of them", *prefix)
-	case change.Deletes():
+	case e.MaxKeys == 0 && maxBytes == 0:
 		return errors.New("a positive max_keys or max_bytes is required")
 	}
 	quotas[*prefix] = limits{e.MaxKeys, maxBytes}
-	return change.Check()
+	return keyspace.CheckQuota(*prefix, e.MaxKeys, maxBytes)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/bounded"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
@@ -125,7 +126,7 @@ func (c *authImportCommand) run(cmd *cobra.Command, args []string) error {
 	// A repeated import would no longer list these users as new.
 	for _, s := range steps[:applied] {
 		if s.action == addUser {
-			fmt.Fprintf(cmd.ErrOrStderr(), "The new user %q needs a client certificate, or a "+
+			progname.Fprintf(cmd.ErrOrStderr(), "The new user %q needs a client certificate, or a "+
 				"password from \"kvorum user passwd\".\n", s.user)
 		}
 	}
@@ -139,8 +140,8 @@ func (c *authImportCommand) run(cmd *cobra.Command, args []string) error {
 // warnOfWildcard prints a warning if a key or prefix ends in "*", which matches only itself.
 func warnOfWildcard(errOut io.Writer, key string) {
 	if prefix, ok := strings.CutSuffix(key, "*"); ok {
-		fmt.Fprintf(errOut, "kvorum: warning: * is not a wildcard in %q; did you mean the prefix "+
-			"%q?\n", key, prefix)
+		progname.Fprintf(errOut, "kvorum: warning: * is not a wildcard in %q; did you mean the "+
+			"prefix %q?\n", key, prefix)
 	}
 }
 

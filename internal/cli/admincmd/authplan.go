@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/util/progname"
 )
 
 // policyAction is a request that changes a policy. Its text appears in JSON output.
@@ -74,7 +75,7 @@ func (p *policyPlanner) check() error {
 		return errors.New("the user root must have the role root; add it in the file")
 	case fileHasRoot && !clusterHasRoot:
 		// With a random password, root could not log in after "kvorum auth enable".
-		return errors.New(`the user root needs a password, which the file cannot hold; run ` +
+		return progname.Errorf(`the user root needs a password, which the file cannot hold; run ` +
 			`"kvorum user add root" first`)
 	}
 	for _, user := range namesIn(p.file.users) {

@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/ops/clusterops"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -119,8 +120,8 @@ func newClusterDeleteCommand() *cobra.Command {
 		}
 		line := "deleted logical cluster " + c.Settings.Name
 		if until := time.Unix(c.KeepUntilUnix, 0); time.Until(until) > 0 {
-			line += fmt.Sprintf("; its data is kept until %s\nto undo this, run: kvorum cluster "+
-				"undelete %x", cmdutil.FormatTime(until), c.Id)
+			line += progname.Sprintf("; its data is kept until %s\nto undo this, run: kvorum "+
+				"cluster undelete %x", cmdutil.FormatTime(until), c.Id)
 		}
 		return &cmdutil.Result{Object: clusterops.JSON(c), Lines: []string{line}}, nil
 	}}

@@ -13,12 +13,12 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/clusterspb"
-	"github.com/kvorum/kvorum/internal/cli/backupcmd"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/clusterops"
-	"github.com/kvorum/kvorum/internal/recovery/snapshotfile"
-	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/ops/snapshotfile"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/secret"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -84,7 +84,7 @@ background, provided that its data has arrived. "kvorum cluster list" shows the 
 		"deleted, whose continuous backup to restore; the revision is increased")
 	f.StringVar(&c.at, "at", "", "with --from-archive, the point in time (default: the latest)")
 	f.Uint64Var(&c.revision, "rev", 0, "with --from-archive, the revision (0: the latest)")
-	backupcmd.AddReviveAccessFlag(cmd, &c.reviveAccess)
+	cmdutil.AddReviveAccessFlag(cmd, &c.reviveAccess)
 	f.BoolVar(&c.dryRun, "dry-run", false, "print the plan of the restore, but change nothing")
 	return cmd
 }
@@ -143,12 +143,12 @@ func (c *clusterCreateCommand) readCommonFlags(cmd *cobra.Command, name string) 
 	if c.restore == "" {
 		return nil
 	}
-	p, err := backupcmd.RestorePoint(c.revision, c.at)
+	at, err := cmdutil.RestoreTime(c.revision, c.at)
 	c.req.Restore = &clusterspb.ClusterRestorePoint{
-		Cluster: c.restore, Revision: p.Label, ReviveRevokedAccess: c.reviveAccess,
+		Cluster: c.restore, Revision: c.revision, ReviveRevokedAccess: c.reviveAccess,
 	}
-	if !p.Time.IsZero() {
-		c.req.Restore.UnixNanos = p.Time.UnixNano()
+	if !at.IsZero() {
+		c.req.Restore.UnixNanos = at.UnixNano()
 	}
 	return err
 }
@@ -182,11 +182,11 @@ func (c *clusterCreateCommand) send(cmd *cobra.Command) error {
 	if c.dryRun && !c.output.JSON() {
 		planOutput = cmd.OutOrStdout()
 	}
-	var plan *restore.Plan
+	var plan *restoreplan.Plan
 	created, err := conn.ClusterCreateWithPlan(cmd.Context(), c.req, file,
 		func(step string) { p.Show("%s", step) },
 		func(encoded []byte) {
-			if plan = new(restore.Plan); json.Unmarshal(encoded, plan) == nil &&
+			if plan = new(restoreplan.Plan); json.Unmarshal(encoded, plan) == nil &&
 				len(plan.Stores) == 1 && plan.Stores[0] != nil {
 				p.End()
 				plan.Print(planOutput)
@@ -209,17 +209,17 @@ func (c *clusterCreateCommand) explainUnknown(err error) error {
 	case c.dryRun || !errors.Is(err, client.ErrUnknown):
 		return err
 	case c.req.Restore.GetInPlace():
-		return fmt.Errorf("%w: the restore may still complete in the background. Before you "+
+		return progname.Errorf("%w: the restore may still complete in the background. Before you "+
 			"retry, run \"kvorum cluster list --deleted\": the new ID has the state creating "+
 			"until the restore completes, and the previous ID is then listed as deleted", err)
 	}
-	return fmt.Errorf("%w: the creation may still complete in the background. Before you retry, "+
-		"run \"kvorum cluster list\"", err)
+	return progname.Errorf("%w: the creation may still complete in the background. Before you "+
+		"retry, run \"kvorum cluster list\"", err)
 }
 
 // report prints the result. plan is nil for an empty cluster.
 func (c *clusterCreateCommand) report(
-	cmd *cobra.Command, created *clusterspb.LogicalCluster, plan *restore.Plan,
+	cmd *cobra.Command, created *clusterspb.LogicalCluster, plan *restoreplan.Plan,
 ) error {
 	name, verb := created.Settings.GetName(), "created"
 	if c.req.Restore.GetInPlace() {
@@ -228,8 +228,8 @@ func (c *clusterCreateCommand) report(
 	if slices.ContainsFunc(created.Members, func(m *clusterspb.LogicalMember) bool {
 		return m.QuotaBytes > 0 && m.SizeBytes >= m.QuotaBytes
 	}) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the data exceeds the quota, so writes will be "+
-			"rejected: run \"kvorum cluster update %s --quota SIZE\"\n", name)
+		progname.Fprintf(cmd.ErrOrStderr(), "warning: the data exceeds the quota, so writes will "+
+			"be rejected: run \"kvorum cluster update %s --quota SIZE\"\n", name)
 	}
 	for _, warning := range created.Warnings {
 		if plan == nil || !slices.Contains(plan.Warnings, warning) {
@@ -239,7 +239,7 @@ func (c *clusterCreateCommand) report(
 	if c.output.JSON() {
 		return terminal.PrintJSON(cmd.OutOrStdout(), struct {
 			clusterops.Cluster
-			Plan *restore.Plan `json:"plan,omitempty"`
+			Plan *restoreplan.Plan `json:"plan,omitempty"`
 		}{clusterops.JSON(created), plan})
 	}
 	fmt.Fprintf(cmd.OutOrStdout(), "%s logical cluster %s on %s\nendpoints: %s\n", verb, name,
@@ -267,7 +267,8 @@ func (c *clusterCreateCommand) openSnapshot(cmd *cobra.Command) (*os.File, error
 			return nil, err
 		}
 		// Nothing records an earlier restore of this file, but the clock exceeds its revisions.
-		c.req.BumpRevision = max(restore.RevisionBump, restore.ClockRevision(time.Now())-last)
+		c.req.BumpRevision = max(restoreplan.RevisionBump,
+			restoreplan.ClockRevision(time.Now())-last)
 	}
 	info, err := os.Stat(c.snapshot)
 	if err != nil {

@@ -4,7 +4,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/client/clusterspb"
-	"github.com/kvorum/kvorum/internal/cli/backupcmd"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -50,7 +49,7 @@ To restore a copy next to the running cluster, use "kvorum cluster create COPY -
 		"names of the machines that host the cluster, if the placement must change")
 	f.Var(&c.password, "root-password", "enable authentication with this "+
 		"password for the user root; - reads it from the terminal or standard input")
-	backupcmd.AddReviveAccessFlag(cmd, &c.reviveAccess)
+	cmdutil.AddReviveAccessFlag(cmd, &c.reviveAccess)
 	f.BoolVar(&c.dryRun, "dry-run", false, "print the plan, but change nothing")
 	return cmd
 }

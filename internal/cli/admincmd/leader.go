@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -38,7 +39,7 @@ func showLeader(
 	res := &cmdutil.Result{Object: leader, Failed: leader.ID == ""}
 	if leader.ID == "" {
 		res.Lines = []string{
-			fmt.Sprintf("No leader is recognized by a majority of the %d voting members: run "+
+			progname.Sprintf("No leader is recognized by a majority of the %d voting members: run "+
 				"\"kvorum status\" to check the members", leader.Voters),
 		}
 		return res, nil
@@ -71,8 +72,7 @@ The transfer takes a few milliseconds. No data is lost and no request fails.`,
 			return usage.Errorf("leader transfer accepts MEMBER or --any, not both")
 		case !anyMember && len(args) != 1:
 			return usage.Errorf("leader transfer requires one member name or ID, or --any (see " +
-				"kvorum " +
-				"leader transfer --help)")
+				"kvorum leader transfer --help)")
 		}
 		return nil
 	}
@@ -89,8 +89,8 @@ func transfer(
 		return nil, fmt.Errorf("leader transfer: %w", err)
 	}
 	if leader.ID == "" {
-		return nil, usage.Unavailable(errors.New("leader transfer: the cluster has no leader: " +
-			"check \"kvorum status\" and retry once a leader is elected"))
+		return nil, usage.Unavailable(progname.Errorf("leader transfer: the cluster has no " +
+			"leader: check \"kvorum status\" and retry once a leader is elected"))
 	}
 	to, err := c.Members().Successor(ctx, members, leader, args, anyMember)
 	if err != nil {
@@ -121,7 +121,7 @@ func transfer(
 // transferError gives a failed transfer exactly one remedy. The client describes a transfer with an
 // unknown outcome as a write, so only the cause of such an error is kept.
 func transferError(err error) error {
-	const remedy = "check \"kvorum status\", then retry or choose another member"
+	remedy := progname.Adapt(`check "kvorum status", then retry or choose another member`)
 	cause, fromMember := errors.AsType[interface {
 		error
 		GRPCStatus() *status.Status

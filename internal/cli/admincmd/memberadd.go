@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -104,5 +105,6 @@ func (c *memberAddCommand) promotionNote() string {
 	if c.autoPromote {
 		return " as a learner; it will be promoted automatically once it has caught up"
 	}
-	return " as a learner; once it has caught up, promote it with \"kvorum member promote\""
+	return progname.Adapt(" as a learner; once it has caught up, promote it with \"kvorum member " +
+		"promote\"")
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -70,9 +71,9 @@ func newMemberRemoveCommand() *cobra.Command {
 					}
 					if m.Name != "" {
 						lines = append(lines,
-							"Its process exits automatically with status 0, and its data "+
-								"directory can be deleted. The ID cannot be reused: to rejoin, "+
-								"add the member again with \"kvorum member add\".")
+							progname.Adapt("Its process exits automatically with status 0, and "+
+								"its data directory can be deleted. The ID cannot be reused: to "+
+								"rejoin, add the member again with \"kvorum member add\"."))
 					}
 					return lines
 				})

@@ -11,8 +11,9 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/member/maintenance"
+	"github.com/kvorum/kvorum/internal/cluster/rpcext"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -42,7 +43,7 @@ func newMemberRepairCommand() *cobra.Command {
 		}
 		bar := terminal.NewProgress(cmd.ErrOrStderr())
 		defer bar.End()
-		bar.Show("repairing %s; \"kvorum status\" shows the progress", m.Name)
+		bar.Show(`repairing %s; "%s status" shows the progress`, m.Name, progname.Name())
 		return repairMember(ctx, conn, jsonRepair{ID: memberops.ID(m.Id), Name: m.Name})
 	}}
 	cmd = c.Command("repair MEMBER",
@@ -68,7 +69,7 @@ The repair continues if the command is interrupted.`,
 }
 
 func repairMember(ctx context.Context, conn *client.Client, r jsonRepair) (*cmdutil.Result, error) {
-	resp, err := conn.Defragment(metadata.AppendToOutgoingContext(ctx, maintenance.RepairKey, r.ID))
+	resp, err := conn.Defragment(metadata.AppendToOutgoingContext(ctx, rpcext.RepairKey, r.ID))
 	// The response to an ordinary defragmentation has no header, or from etcd 3.8 on, a term.
 	if err == nil && (resp.Header == nil || resp.Header.RaftTerm != 0) {
 		err = errors.New("the endpoint does not support repairs: upgrade it, or replace the member")

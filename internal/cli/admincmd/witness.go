@@ -15,13 +15,12 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/health"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/util/usage"
-	"github.com/kvorum/kvorum/replica/witness"
 )
 
 // witnessChangeTimeout is the default --timeout of a change, which tests the location first.
 const witnessChangeTimeout = time.Minute
 
-// NewWitnessCommand returns "kvorum witness" and its subcommands.
+// NewWitnessCommand returns "kvorum witness" without the subcommands that take a location.
 func NewWitnessCommand() *cobra.Command {
 	cmd := cmdutil.NewParentCommand("witness",
 		"Manage the witness that breaks ties between two or four members",
@@ -32,24 +31,9 @@ keys and receives no traffic for ordinary writes. See docs/operations/witness.md
   kvorum witness status
   kvorum witness replace s3://bucket/kvorum
   kvorum witness remove`)
-	const location = `
-
-LOCATION is a directory that all members mount, or s3://BUCKET/PREFIX with the parameters of
---archive. The members use their own credentials. The command tests that the location honors
-conditional writes and that the members can access it. It requires the root role.`
 	status := &cmdutil.Simple{Do: showWitness}
 	cmd.AddCommand(
-		newWitnessChangeCommand(memberspb.WitnessChangeRequest_ADD, "add LOCATION",
-			"Add a witness to a running cluster",
-			"Add a witness to a cluster of two or four voting members."+location,
-			"  kvorum witness add /mnt/nas/kvorum\n"+
-				"  kvorum witness add 's3://bucket/kvorum?endpoint=https://s3.example.com'"),
-		newWitnessChangeCommand(memberspb.WitnessChangeRequest_REPLACE, "replace LOCATION",
-			"Move the witness, or replace a lost one",
-			"Replace the witness with a new one, in the same location or another. The old witness "+
-				"need not be\navailable."+location,
-			"  kvorum witness replace s3://bucket/kvorum"),
-		newWitnessChangeCommand(memberspb.WitnessChangeRequest_REMOVE, "remove",
+		newWitnessChangeCommand(nil, memberspb.WitnessChangeRequest_REMOVE, "remove",
 			"Remove the witness",
 			`Remove the witness. A majority of the members must be running. A member's --witness flag does not
 add it again. This requires the root role.`, "  kvorum witness remove"),
@@ -62,6 +46,28 @@ witness, or if the witness is engaged.`,
 	return cmd
 }
 
+// AddWitnessLocationCommands adds "add" and "replace" to the result of NewWitnessCommand. resolve
+// validates a location, which needs the S3 client that only kvorum links.
+func AddWitnessLocationCommands(cmd *cobra.Command, resolve func(string) (string, error)) {
+	const location = `
+
+LOCATION is a directory that all members mount, or s3://BUCKET/PREFIX with the parameters of
+--archive. The members use their own credentials. The command tests that the location honors
+conditional writes and that the members can access it. It requires the root role.`
+	cmd.AddCommand(
+		newWitnessChangeCommand(resolve, memberspb.WitnessChangeRequest_ADD, "add LOCATION",
+			"Add a witness to a running cluster",
+			"Add a witness to a cluster of two or four voting members."+location,
+			"  kvorum witness add /mnt/nas/kvorum\n"+
+				"  kvorum witness add 's3://bucket/kvorum?endpoint=https://s3.example.com'"),
+		newWitnessChangeCommand(resolve, memberspb.WitnessChangeRequest_REPLACE, "replace LOCATION",
+			"Move the witness, or replace a lost one",
+			"Replace the witness with a new one, in the same location or another. The old witness "+
+				"need not be\navailable."+location,
+			"  kvorum witness replace s3://bucket/kvorum"),
+	)
+}
+
 // jsonWitnessChange is the output of witness add, replace and remove with -o json.
 type jsonWitnessChange struct {
 	ID       string `json:"id,omitempty"`
@@ -70,7 +76,8 @@ type jsonWitnessChange struct {
 }
 
 func newWitnessChangeCommand(
-	action memberspb.WitnessChangeRequest_Action, use, short, long, example string,
+	resolve func(string) (string, error), action memberspb.WitnessChangeRequest_Action,
+	use, short, long, example string,
 ) *cobra.Command {
 	req := &memberspb.WitnessChangeRequest{Action: action}
 	c := &cmdutil.Simple{Do: func(
@@ -89,7 +96,7 @@ func newWitnessChangeCommand(
 		if len(args) == 0 {
 			return nil
 		}
-		if req.Location, err = (witness.Provider{}).Resolve(args[0]); err != nil {
+		if req.Location, err = resolve(args[0]); err != nil {
 			return usage.Errorf("LOCATION: %v", err)
 		}
 		return nil

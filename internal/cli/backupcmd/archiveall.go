@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/replica/archive"
 )
@@ -56,7 +57,7 @@ func unrestorableClusters(
 	if err != nil {
 		return nil, fmt.Errorf("%w: set TMPDIR to a directory with space for the database", err)
 	}
-	job := restore.Job{Plan: restore.NewPlan(), Source: &restore.Archive{Store: root}}
+	job := restore.Job{Plan: restoreplan.New(), Source: &restore.Archive{Store: root}}
 	job.Review = func(l *restore.Loaded) error {
 		entries, err := logical.Entries(l.Store.Catalog().Records)
 		for _, e := range entries {

@@ -14,9 +14,9 @@ import (
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
-	"github.com/kvorum/kvorum/internal/ops/moment"
-	"github.com/kvorum/kvorum/internal/recovery/snapshotfile"
+	"github.com/kvorum/kvorum/internal/ops/snapshotfile"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -46,8 +46,8 @@ type restoreResult struct {
 	Keys      int       `json:"total_key"`
 	Entries   int       `json:"replayed_entries"`
 	// Others lists the last restorable point of each earlier history in the archive, newest first.
-	Others []archive.Mark `json:"others,omitempty"`
-	Plan   *restore.Plan  `json:"plan"`
+	Others []archive.Mark    `json:"others,omitempty"`
+	Plan   *restoreplan.Plan `json:"plan"`
 }
 
 // NewRestoreCommand returns "kvorum restore".
@@ -120,7 +120,7 @@ func (c *restoreCommand) run(cmd *cobra.Command, _ []string) error {
 		return usage.Errorf("restore: --all requires --fence if the new cluster replaces the old " +
 			"one, --rehearsal for a test, or --fence=false for a separate cluster")
 	}
-	p, err := RestorePoint(c.revision, c.at)
+	p, err := restorePoint(c.revision, c.at)
 	if err != nil {
 		return err
 	}
@@ -238,21 +238,6 @@ func restoreSummary(cfg member.Config, result restoreResult, p archive.Point) st
 // shows all of them.
 const maxListedHistories = 5
 
-// RestorePoint returns the point in time that --rev and --at select.
-func RestorePoint(revision uint64, at string) (p archive.Point, err error) {
-	switch {
-	case revision != 0 && at != "":
-		return p, usage.Errorf("restore: --rev and --at are mutually exclusive: specify " +
-			"only one of them")
-	case at == "":
-		return archive.Point{Label: revision}, nil
-	}
-	if p.Time, err = moment.ParseTimestamp(at, time.Now()); err != nil {
-		return p, usage.Errorf("restore: --at %q: %w", at, err)
-	}
-	return p, nil
-}
-
 // rejectSnapshot returns an error if path is a regular file or a directory of snapshots, which are
 // restored with kvorum snapshot restore.
 func rejectSnapshot(cmd *cobra.Command, path string) error {
@@ -276,4 +261,10 @@ func rejectSnapshot(cmd *cobra.Command, path string) error {
 	}
 	return usage.Errorf("restore: %s is a file, not an archive; to restore a snapshot file, "+
 		"run: %s", path, command)
+}
+
+// restorePoint returns the point in time that --rev and --at select.
+func restorePoint(revision uint64, at string) (archive.Point, error) {
+	t, err := cmdutil.RestoreTime(revision, at)
+	return archive.Point{Label: revision, Time: t}, err
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/recovery"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -53,12 +54,6 @@ type AcceptedRisks struct {
 	AllowUnfenced bool `json:"allowUnfenced"`
 }
 
-// AddReviveAccessFlag defines --revive-revoked-access on cmd.
-func AddReviveAccessFlag(cmd *cobra.Command, value *bool) {
-	cmd.Flags().BoolVar(value, "revive-revoked-access", false, "restore the backup's users, roles "+
-		"and authentication state instead of keeping the latest ones")
-}
-
 // AddFlags defines the flags that every kind of restore has on cmd.
 func (r *RestoreRun) AddFlags(cmd *cobra.Command) {
 	r.Output.Add(cmd)
@@ -69,7 +64,7 @@ func (r *RestoreRun) AddFlags(cmd *cobra.Command) {
 		"skip the confirmation prompt, which fails without a terminal")
 	cmd.Flags().BoolVar(&r.AllowUnfenced, "allow-unfenced", false,
 		"continue if a fence fails, although former members could then form a second cluster")
-	AddReviveAccessFlag(cmd, &r.ReviveAccess)
+	cmdutil.AddReviveAccessFlag(cmd, &r.ReviveAccess)
 }
 
 // Begin prepares a job for a member, and limits the memory of the process until end is called.
@@ -77,7 +72,7 @@ func (r *RestoreRun) Begin(
 	cmd *cobra.Command, flags *config.Config, cfg member.Config,
 ) (end func()) {
 	r.Cmd, r.Cfg, r.Bar = cmd, cfg, terminal.NewProgress(cmd.ErrOrStderr())
-	r.flags, r.Job = flags, &restore.Job{Plan: restore.NewPlan(), ReviveAccess: r.ReviveAccess}
+	r.flags, r.Job = flags, &restore.Job{Plan: restoreplan.New(), ReviveAccess: r.ReviveAccess}
 	r.Job.Plan.Rehearsal = r.Rehearsal
 	r.Job.CompareWithKept(vfs.Default, cfg.DataDir)
 	r.Cfg.Store.Fatal = func(err error) { // exits, because the caller may hold locks
@@ -238,12 +233,12 @@ func (r *RestoreRun) report(result any, summary string) error {
 	if r.Output.JSON() {
 		return cmp.Or(terminal.PrintJSON(out, result), plan.Err())
 	}
-	if n := len(plan.Names(restore.Restore)); n > 0 {
+	if n := len(plan.Names(restoreplan.Restore)); n > 0 {
 		summary += fmt.Sprintf("restored %s\n", textutil.Pluralize(n, "logical cluster"))
 	}
 	// The plan was printed before the backups of the logical clusters were read.
 	for _, s := range plan.Stores[1:] {
-		if s.Action == restore.Restore && s.AccessSource != "" {
+		if s.Action == restoreplan.Restore && s.AccessSource != "" {
 			summary += fmt.Sprintf("%s keeps its latest users and roles, from %s\n", s.Name,
 				s.AccessSource)
 		}

@@ -16,9 +16,10 @@ import (
 	"github.com/kvorum/kvorum/internal/feature/migration"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
-	"github.com/kvorum/kvorum/internal/recovery/snapshotfile"
+	"github.com/kvorum/kvorum/internal/ops/snapshotfile"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -40,7 +41,7 @@ type importResult struct {
 	Users           int64  `json:"total_user"`
 	Roles           int64  `json:"total_role"`
 
-	Plan *restore.Plan `json:"plan"`
+	Plan *restoreplan.Plan `json:"plan"`
 }
 
 func newSnapshotRestoreCommand() *cobra.Command {
@@ -140,7 +141,7 @@ func addBumpFlags(flags *pflag.FlagSet) func() (restore.Revisions, error) {
 		switch {
 		case *bump < 0 || *bump >= restore.MaxRevision:
 			return r, usage.Errorf("snapshot restore: --bump-revision %d is out of range: use a "+
-				"positive number such as %d", *bump, restore.RevisionBump)
+				"positive number such as %d", *bump, restoreplan.RevisionBump)
 		case r.Exact && flags.Changed("mark-compacted") && *compact != (*bump > 0):
 			return r, usage.Errorf("snapshot restore: --bump-revision %d contradicts "+
 				"--mark-compacted=%t: omit one of them", *bump, *compact)
@@ -181,7 +182,7 @@ func importSnapshot(
 	if len(target.Members) == 1 {
 		// Nothing may record an earlier restore of this file. The clock exceeds its revisions, but
 		// members that are restored separately would not agree on the time.
-		revisions.AtLeast = restore.ClockRevision(time.Now())
+		revisions.AtLeast = restoreplan.ClockRevision(time.Now())
 	}
 	job.Source, job.Revisions = file, revisions
 	if f := job.Fencing; f != nil && f.Archive != nil {

@@ -1,4 +1,4 @@
-package statuscmd
+package checkcmd
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/servecmd/provision"
+	"github.com/kvorum/kvorum/internal/cli/statuscmd"
 	"github.com/kvorum/kvorum/internal/cluster/health"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -43,7 +44,7 @@ warnings.`,
 			if output.JSON() {
 				err = terminal.PrintJSON(out, map[string]any{"passed": passed,
 					"findings": findings})
-			} else if printFindings(out, findings); passed {
+			} else if statuscmd.PrintFindings(out, findings); passed {
 				fmt.Fprintln(out, "the cluster passes the production checklist")
 			}
 			if err == nil && !passed {
@@ -58,7 +59,7 @@ warnings.`,
 }
 
 func checkProduction(ctx context.Context, connect *clientflags.Flags) (health.Findings, error) {
-	checker, err := NewChecker(connect)
+	checker, err := statuscmd.NewChecker(connect)
 	if err != nil {
 		return nil, err
 	}

@@ -9,7 +9,7 @@ import (
 	"os"
 
 	"github.com/kvorum/kvorum/internal/util/bounded"
-	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/osfile"
 )
 
 // WriteExport writes text to the file at path, which only its owner may read because values may be
@@ -22,7 +22,7 @@ func WriteExport(ctx context.Context, stdout io.Writer, path string, text []byte
 }
 
 // StreamExport is like WriteExport for the output of produce, which it may call twice; see
-// disk.StreamOutput. It returns the errors of produce unchanged, unless a write has caused them.
+// osfile.StreamOutput. It returns the errors of produce unchanged, unless a write has caused them.
 func StreamExport(
 	ctx context.Context, stdout io.Writer, path string, produce func(io.Writer) error,
 ) (err error) {
@@ -38,7 +38,7 @@ func StreamExport(
 	if IsStdout(path) {
 		err = QueueOutput(ctx, stdout, write)
 	} else {
-		err = disk.StreamOutput(path, 0o600, write)
+		err = osfile.StreamOutput(path, 0o600, write)
 	}
 	if err != nil && ctx.Err() != nil {
 		return errors.New("interrupted; the export was not completed")

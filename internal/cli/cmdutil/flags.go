@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -56,7 +57,7 @@ func SuggestFlag(cmd *cobra.Command, err error, explain func(name string) string
 		if slices.Contains(names, long) {
 			name, hint = long, ", did you mean --"+long+"?"
 		} else if alternative := cmd.Annotations[alternativePrefix+name]; alternative != "" {
-			hint = ": " + alternative
+			hint = ": " + progname.Adapt(alternative)
 		} else if other := synonym(name, names); other != "" {
 			hint = ", did you mean --" + other + "?"
 		}
@@ -64,7 +65,8 @@ func SuggestFlag(cmd *cobra.Command, err error, explain func(name string) string
 			childFlagHint(cmd), cmd.CommandPath())
 	}
 	if alternative := cmd.Annotations[alternativePrefix+name]; alternative != "" {
-		return usage.Errorf("unknown flag --%s: %s (see %s --help)", name, alternative,
+		return usage.Errorf("unknown flag --%s: %s (see %s --help)", name,
+			progname.Adapt(alternative),
 			cmd.CommandPath())
 	}
 	if name == "cluster" && slices.Contains(names, "endpoints") {
@@ -84,8 +86,8 @@ func clusterHint(cmd *cobra.Command) string {
 	if cmd.HasParent() && cmd.Parent().Name() == "cluster" {
 		return "the usage is " + cmd.UseLine()
 	}
-	return "to use a logical cluster, set --endpoints to its address, which " +
-		"\"kvorum cluster status NAME\" shows" + childFlagHint(cmd)
+	return progname.Adapt("to use a logical cluster, set --endpoints to its address, which "+
+		"\"kvorum cluster status NAME\" shows") + childFlagHint(cmd)
 }
 
 // childFlagHint explains how to pass a flag to the child command, if cmd runs one.

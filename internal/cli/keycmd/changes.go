@@ -14,10 +14,12 @@ import (
 	"github.com/kvorum/kvorum/internal/util/secret"
 )
 
-// NewChangesCommand returns "kvorum changes".
-func NewChangesCommand() *cobra.Command {
+// NewChangesCommand returns "kvorum changes" without --archive.
+func NewChangesCommand() *cobra.Command { return NewChangesCommandWith(cdc.Flags{}) }
+
+// NewChangesCommandWith returns "kvorum changes" with the given cdc.Flags.OpenArchive.
+func NewChangesCommandWith(flags cdc.Flags) *cobra.Command {
 	var at clientflags.Flags
-	var flags cdc.Flags
 	cmd := &cobra.Command{
 		Use:         "changes --to FILE|URL|-",
 		Short:       "Stream every change to a file, a program or a URL (change data capture)",

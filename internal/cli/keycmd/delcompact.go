@@ -9,6 +9,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/status"
+
+	"github.com/kvorum/kvorum/internal/util/progname"
 )
 
 // A member deletes this many keys, of this total length, at once even without free memory.
@@ -58,7 +60,7 @@ func deleteAndCompact(
 			return nil, err
 		}
 		if last { // a repetition would find no keys, and would not compact
-			remedy = fmt.Sprintf("run `kvorum compact %d` to finish", resp.Header.Revision)
+			remedy = progname.Sprintf("run `kvorum compact %d` to finish", resp.Header.Revision)
 		}
 		if deleted += resp.Deleted; deleted > 0 && (last || deleted >= compacted+compacted/4) {
 			compacted, err = deleted, c.compact(ctx, resp.Header.Revision)

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/moment"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
@@ -86,7 +86,7 @@ func (c *diffCommand) run(cmd *cobra.Command, args []string) (differs bool, _ er
 	defer kv.conn.Close()
 	source := kv.source(cmd.Context())
 	source.Limits = subtree.Limits{
-		TxnOps: command.DefaultMaxTxnOps, RequestBytes: command.DefaultMaxRequestBytes,
+		TxnOps: keyspace.DefaultMaxTxnOps, RequestBytes: keyspace.DefaultMaxRequestBytes,
 	}
 	p, err := compare(source)
 	kv.progress.End()

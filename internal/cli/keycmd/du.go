@@ -20,6 +20,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
 	"github.com/kvorum/kvorum/internal/ops/moment"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -156,8 +157,9 @@ func (c *duCommand) explain(err error) error {
 	if !isDenied {
 		return err
 	}
-	return cmdutil.HintedError{Err: err, Hint: ": specify a PREFIX all of whose keys you may " +
-		"read; \"kvorum user get NAME\" and \"kvorum role get ROLE\" show your permissions"}
+	return cmdutil.HintedError{Err: err, Hint: progname.Adapt(": specify a PREFIX all of whose " +
+		"keys you may read; \"kvorum user get NAME\" and \"kvorum role get ROLE\" show your " +
+		"permissions")}
 }
 
 func sizesTable(rows []*keyspb.SizeRow) *terminal.Table {
@@ -260,7 +262,7 @@ func compactionNote(resp *keyspb.SizesResponse, connectFlags []string) string {
 	for i := range words {
 		words[i] = textutil.ShellWord(words[i])
 	}
-	return fmt.Sprintf("A compaction would free %s. It discards the history of ALL keys:\n"+
+	return progname.Sprintf("A compaction would free %s. It discards the history of ALL keys:\n"+
 		"undo and history then cannot reach earlier revisions, unless the cluster has an "+
 		"archive.\nTo keep a copy of the history, first run \"kvorum snapshot save\".\n"+
 		"  kvorum compact %s", freed, strings.Join(words, " "))

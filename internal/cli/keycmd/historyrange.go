@@ -1,7 +1,6 @@
 package keycmd
 
 import (
-	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -10,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/client/keyspb"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
@@ -170,7 +170,7 @@ func readChanges(
 		func(resp *keyspb.ChangesResponse) error {
 			if resp.Gap != nil {
 				kv.progress.End()
-				fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: %s\n", describeGap(resp.Gap))
+				progname.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: %s\n", describeGap(resp.Gap))
 			}
 			for _, change := range resp.Changes {
 				page.add(change)

@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/flagcheck"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -150,8 +151,8 @@ func (c *quotaChange) run(
 	if i := slices.IndexFunc(list.Quotas, matches); i >= 0 {
 		old = list.Quotas[i]
 	} else if c.update {
-		return nil, fmt.Errorf("quota update: found no quota for prefix %q: check \"kvorum quota "+
-			"list\" as root, or create one with \"kvorum quota set\"", c.req.Prefix)
+		return nil, progname.Errorf("quota update: found no quota for prefix %q: check \"kvorum "+
+			"quota list\" as root, or create one with \"kvorum quota set\"", c.req.Prefix)
 	}
 	if c.keeps("max-keys") {
 		c.req.MaxKeys = old.MaxKeys
@@ -167,8 +168,8 @@ func (c *quotaChange) run(
 		return nil, fmt.Errorf("quota %s: %w", c.cmd.Name(), err)
 	}
 	if prefix, ok := bytes.CutSuffix(c.req.Prefix, []byte("*")); ok && resp.Quota.Keys == 0 {
-		fmt.Fprintf(c.cmd.ErrOrStderr(), "kvorum: warning: * is not a wildcard, so this quota "+
-			"covers no key; did you mean --prefix %q?\n", prefix)
+		progname.Fprintf(c.cmd.ErrOrStderr(), "kvorum: warning: * is not a wildcard, so this "+
+			"quota covers no key; did you mean --prefix %q?\n", prefix)
 	}
 	return &cmdutil.Result{Object: quotaJSON(resp.Quota), Table: quotaTable(resp.Quota)}, nil
 }

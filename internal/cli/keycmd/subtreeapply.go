@@ -10,6 +10,7 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
@@ -87,8 +88,8 @@ func (c *subtreeChange) saveBeforeWriting(cmd *cobra.Command, p *preparedChange)
 	case c.needsHistory() || c.planDir != "":
 		return fmt.Errorf("nothing was written: %w: pass a writable --plan-dir", err)
 	default: // the file or the source keys still have the values
-		fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: %v; if this %s is interrupted, repeat "+
-			"the command\n", err, c.operation)
+		progname.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: %v; if this %s is interrupted, "+
+			"repeat the command\n", err, c.operation)
 	}
 	return nil
 }
@@ -142,8 +143,8 @@ func (c *subtreeChange) removePlan(cmd *cobra.Command) {
 		return
 	}
 	if err := c.saved.remove(); err != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: delete the plan, which holds values and "+
-			"is no longer needed: %v\n", err)
+		progname.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: delete the plan, which holds values "+
+			"and is no longer needed: %v\n", err)
 	}
 }
 

@@ -10,10 +10,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
 	"github.com/kvorum/kvorum/internal/util/flagcheck"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -80,9 +81,9 @@ func addSubtreeApplyFlags(cmd *cobra.Command) *subtreeChange {
 	flags.BoolVar(&c.atomic, "atomic", false, "fail unless all changes fit in one transaction")
 	flags.BoolVar(&c.yes, "yes", false,
 		"continue after a warning without a confirmation prompt; required without a terminal")
-	flags.IntVar(&c.limits.TxnOps, "max-txn-ops", command.DefaultMaxTxnOps,
+	flags.IntVar(&c.limits.TxnOps, "max-txn-ops", keyspace.DefaultMaxTxnOps,
 		"maximum operations per transaction; must not exceed the members' --max-txn-ops")
-	flags.IntVar(&c.limits.RequestBytes, "max-request-bytes", command.DefaultMaxRequestBytes,
+	flags.IntVar(&c.limits.RequestBytes, "max-request-bytes", keyspace.DefaultMaxRequestBytes,
 		"maximum size of a transaction; must not exceed the members' --max-request-bytes")
 	return c
 }
@@ -182,7 +183,7 @@ func (c *subtreeChange) check(cmd *cobra.Command, p *preparedChange) (err error)
 			hint)
 	}
 	if p.Warning != "" {
-		fmt.Fprintf(stderr, "kvorum: warning: %s\n", p.Warning)
+		progname.Fprintf(stderr, "kvorum: warning: %s\n", p.Warning)
 	}
 	if p.schedule.Compacts {
 		// An undo has its own prompt, which follows.
@@ -192,8 +193,8 @@ func (c *subtreeChange) check(cmd *cobra.Command, p *preparedChange) (err error)
 		}
 	}
 	if p.schedule.Unchecked && c.dryRun {
-		fmt.Fprintln(stderr, "kvorum: warning: the member runs etcd, or Kvorum 0.8.0 or older, so "+
-			"this dry run has checked neither quotas nor permissions")
+		fmt.Fprintln(stderr, progname.Adapt("kvorum: warning: the member runs etcd, or Kvorum "+
+			"0.8.0 or older, so this dry run has checked neither quotas nor permissions"))
 	}
 	return nil
 }
@@ -272,13 +273,13 @@ func (c *subtreeChange) confirm(cmd *cobra.Command, p *preparedChange) error {
 // checkResult returns an error if other clients have kept the change from being complete.
 func (c *subtreeChange) checkResult(cmd *cobra.Command, p *preparedChange) error {
 	if changed := countChangedLater(p.Skipped); changed > 0 {
-		remedy := `review with "kvorum history KEY"`
+		remedy := progname.Adapt(`review with "kvorum history KEY"`)
 		switch {
 		case p.keepsSkipped:
 			remedy += "; the plan still has the values, so delete it, or overwrite with: " +
 				c.resumeCommand(false) + " --overwrite"
 		case c.needsHistory():
-			remedy += `, and overwrite with "kvorum undo KEY --to MOMENT"`
+			remedy += progname.Adapt(`, and overwrite with "kvorum undo KEY --to MOMENT"`)
 		}
 		return fmt.Errorf("the %s is incomplete, because %s changed later: %s", c.operation,
 			textutil.Pluralize(changed, "key"), remedy)

@@ -18,10 +18,11 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/keyspb"
-	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/util/wait"
@@ -71,7 +72,8 @@ func newSubtreeClient(timeout time.Duration, errOut io.Writer) subtreeClient {
 	progress := terminal.NewProgress(errOut)
 	return subtreeClient{nil, timeout, new(progressTimer), progress, sync.OnceFunc(func() {
 		progress.End()
-		fmt.Fprintln(errOut, "kvorum: the cluster reports too many requests; retrying")
+		fmt.Fprintln(errOut, progname.Adapt("kvorum: the cluster reports too many requests; "+
+			"retrying"))
 	}), 1}
 }
 
@@ -79,7 +81,7 @@ func (c subtreeClient) source(ctx context.Context) subtree.Source {
 	return subtree.Source{
 		KV: c, Streamer: c, Accounts: c, Past: c, Leases: c, MaxBytes: maxSubtreeBytes,
 		Limits: subtree.Limits{
-			TxnOps: command.DefaultMaxTxnOps, RequestBytes: command.DefaultMaxRequestBytes,
+			TxnOps: keyspace.DefaultMaxTxnOps, RequestBytes: keyspace.DefaultMaxRequestBytes,
 		},
 		Progress: func(done, total int64) { c.progress.Show("%d of %d keys read", done, total) },
 		ArchiveProgress: func(doneBytes, totalBytes int64) {

@@ -10,6 +10,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
@@ -94,14 +95,14 @@ func (c *subtreeExportCommand) run(cmd *cobra.Command, args []string) error {
 	fmt.Fprintf(cmd.ErrOrStderr(), "Exported %s at revision %d.\n",
 		textutil.Pluralize(exported.Keys, "key"), exported.Revision)
 	if exported.SizeBytes > maxSubtreeBytes {
-		fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: an import is limited to %d MiB, which "+
-			"these keys exceed; export longer prefixes to import them\n", maxSubtreeBytes>>20)
+		progname.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: an import is limited to %d MiB, "+
+			"which these keys exceed; export longer prefixes to import them\n", maxSubtreeBytes>>20)
 	}
 	if exported.Leased > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "Omitted %s with a lease; see --include-leased.\n",
 			textutil.Pluralize(exported.Leased, "key"))
 	} else if exported.Keys == 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: no key has the prefix %q\n", args[0])
+		progname.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: no key has the prefix %q\n", args[0])
 	}
 	return nil
 }

@@ -11,10 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/kvorum/kvorum/internal/ops/subtree"
-	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/osfile"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
@@ -57,7 +56,7 @@ func savePlan(dir string, header subtree.PlanHeader, p *subtree.Plan) (*planFile
 		if dir == "" {
 			continue
 		}
-		saved, err := savePlanIn(disk.Resolve(dir), header, p)
+		saved, err := savePlanIn(osfile.Resolve(dir), header, p)
 		if err == nil {
 			return saved, nil
 		}
@@ -67,7 +66,7 @@ func savePlan(dir string, header subtree.PlanHeader, p *subtree.Plan) (*planFile
 }
 
 func savePlanIn(dir string, header subtree.PlanHeader, p *subtree.Plan) (*planFile, error) {
-	if err := disk.MakeDir(vfs.Default, dir); err != nil {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
 	// The file is new and has mode 0600, so a shared directory is safe too.
@@ -84,7 +83,7 @@ func savePlanIn(dir string, header subtree.PlanHeader, p *subtree.Plan) (*planFi
 		err = f.Seal()
 	}
 	if err == nil {
-		err = disk.SyncAbove(vfs.Default, file.Name())
+		err = osfile.SyncAbove(file.Name(), filepath.Dir, osfile.SyncDir)
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.remove())
@@ -93,14 +92,14 @@ func savePlanIn(dir string, header subtree.PlanHeader, p *subtree.Plan) (*planFi
 }
 
 func openPlanFile(path string) (*planFile, error) {
-	file, err := os.OpenFile(disk.Resolve(path), os.O_RDWR, 0)
+	file, err := os.OpenFile(osfile.Resolve(path), os.O_RDWR, 0)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("%w: a plan is deleted when it has been finished; otherwise, run "+
 			"the command on the machine that saved the plan", err)
 	}
 	if err != nil {
 		// A plan can also be finished from a read-only file, which records no progress.
-		file, err = os.Open(disk.Resolve(path))
+		file, err = os.Open(osfile.Resolve(path))
 	}
 	if err != nil {
 		return nil, err
@@ -127,7 +126,7 @@ func resumeCommand(path string, flags ...string) string {
 	for i := range words {
 		words[i] = textutil.ShellWord(words[i])
 	}
-	return "kvorum subtree resume " + strings.Join(words, " ")
+	return progname.Adapt("kvorum subtree resume ") + strings.Join(words, " ")
 }
 
 // printUnfinishedPlans reports the plans in dir that were saved with the same connection flags. The
@@ -139,7 +138,7 @@ func printUnfinishedPlans(out io.Writer, dir string, flags []string) {
 		if !strings.HasSuffix(entry.Name(), planSuffix) || !entry.Type().IsRegular() {
 			continue
 		}
-		path := disk.Resolve(filepath.Join(dir, entry.Name()))
+		path := osfile.Resolve(filepath.Join(dir, entry.Name()))
 		file, err := os.Open(path)
 		if err != nil {
 			continue

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/keyspb"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -60,6 +61,7 @@ func checkUndo(
 // warnOfNoUndo prints a warning, and on a terminal requires a confirmation unless yes is set. A
 // script continues, because deleting keys is also the remedy for a full cluster.
 func warnOfNoUndo(cmd *cobra.Command, yes bool, warning string) error {
+	warning = progname.Adapt(warning)
 	if yes {
 		fmt.Fprintln(cmd.ErrOrStderr(), warning)
 		return nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/subtree"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
@@ -112,5 +113,5 @@ func undoCommandLine(connect *clientflags.Flags, o subtree.UndoOptions) string {
 	for i := range words {
 		words[i] = textutil.ShellWord(words[i])
 	}
-	return "kvorum undo " + strings.Join(words, " ")
+	return progname.Adapt("kvorum undo ") + strings.Join(words, " ")
 }

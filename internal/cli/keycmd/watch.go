@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
@@ -125,16 +126,16 @@ func (c *watchCommand) run(cmd *cobra.Command, args []string) error {
 		Created: func(header *pb.ResponseHeader) error {
 			stopProbe()
 			if now := header.GetRevision(); printed == 0 && c.rev > now+1 {
-				fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: waiting for revision %d: the member is at "+
-					"revision %d; if the cluster was restored from a backup, read the keys again "+
-					"and watch without --rev\n", c.rev, now)
+				progname.Fprintf(cmd.ErrOrStderr(), "kvorum: waiting for revision %d: the member "+
+					"is at revision %d; if the cluster was restored from a backup, read the keys "+
+					"again and watch without --rev\n", c.rev, now)
 			}
 			return nil
 		},
 		Passing: progress.History,
 		Lost: func(err error, next int64) {
 			progress.End()
-			fmt.Fprintf(cmd.ErrOrStderr(),
+			progname.Fprintf(cmd.ErrOrStderr(),
 				"kvorum: %s: resuming the watch on the next member from revision %d\n",
 				textutil.OneLine(err.Error()), next)
 			stopProbe = reportRejection(cmd.Context(), conn, cmd.ErrOrStderr())
@@ -169,7 +170,7 @@ func reportRejection(ctx context.Context, conn *client.Client, out io.Writer) (s
 			_, err := conn.MemberList(request, false)
 			done()
 			if cause := certificateCause(err); cause != nil {
-				fmt.Fprintf(out, "kvorum: cannot resume the watch: %v: check whether a "+
+				progname.Fprintf(out, "kvorum: cannot resume the watch: %v: check whether a "+
 					"certificate has expired or was revoked; retrying\n", cause)
 				return
 			}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -114,6 +114,6 @@ func IsAllKeys(start, end []byte) bool { return string(start) == "\x00" && strin
 // PrefixEnd returns the smallest key that is greater than all keys with the given prefix, or "\0"
 // (no upper bound) if there is no such key.
 func PrefixEnd(prefix []byte) []byte {
-	_, end := mvcc.PrefixRange(string(prefix))
+	_, end := keyspace.PrefixRange(string(prefix))
 	return end
 }

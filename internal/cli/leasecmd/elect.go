@@ -12,6 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -127,7 +128,8 @@ func (c *electCommand) observe(
 ) error {
 	err := session.Observe(ctx, conn, name, c.connect.Timeout, func(h *session.Holder) error {
 		if h == nil {
-			_, err := fmt.Fprintf(c.errOut, "kvorum: election %s has no leader; waiting for one\n",
+			_, err := progname.Fprintf(c.errOut,
+				"kvorum: election %s has no leader; waiting for one\n",
 				terminal.Quote([]byte(name)))
 			return err
 		}

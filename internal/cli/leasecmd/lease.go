@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -112,8 +113,8 @@ func newLeaseTTLCommand() *cobra.Command {
 			return nil, fmt.Errorf("lease ttl %s: %w", args[0], err)
 		}
 		if resp.TTL < 0 {
-			return nil, fmt.Errorf("lease ttl %s: lease not found: it expired, was revoked or was "+
-				"never granted (\"kvorum lease list\" shows the active leases)%s", args[0],
+			return nil, progname.Errorf("lease ttl %s: lease not found: it expired, was revoked "+
+				"or was never granted (\"kvorum lease list\" shows the active leases)%s", args[0],
 				kvtext.RoundingHint(args[0]))
 		}
 		return ttlResult(resp), nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/session"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -72,7 +73,7 @@ func (w *acquireOptions) limitRequest(ctx context.Context) (context.Context, con
 	if w.Wait == 0 && !w.Nonblock {
 		return context.WithCancel(ctx)
 	}
-	return context.WithTimeoutCause(ctx, w.RequestTimeout, usage.Unavailable(fmt.Errorf(
+	return context.WithTimeoutCause(ctx, w.RequestTimeout, usage.Unavailable(progname.Errorf(
 		"no request succeeded within %v: run \"kvorum status\", or increase --timeout",
 		w.RequestTimeout)))
 }
@@ -127,7 +128,8 @@ func isLockKey(key []byte, lease int64) bool {
 // lock.
 func (w *acquireOptions) reportBlocker(before *mvccpb.KeyValue) {
 	if w.ErrOut != nil && (before.Lease == 0 || w.nestedName(before.Key) != "") {
-		fmt.Fprintln(w.ErrOut, "kvorum: waiting: "+w.blocker(before.Key, before.Lease))
+		fmt.Fprintln(w.ErrOut, progname.Adapt("kvorum: waiting: ")+w.blocker(before.Key,
+			before.Lease))
 	}
 }
 

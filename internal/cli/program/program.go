@@ -1,13 +1,11 @@
 package program
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/util/buildinfo"
 )
 
 // Program describes an executable.
@@ -15,6 +13,9 @@ type Program struct {
 	Name, Short, Long, Example string
 	// Commands are the top-level commands besides help, completion and version.
 	Commands []Command
+	// Missing is set in a program that has a subset of kvorum's commands. It lists the rest, such
+	// as "serve", "snapshot restore" or "changes --archive".
+	Missing []string
 	// IsMemberFlag, if set, reports whether a member has the flag. A hint may mention such a flag
 	// even if the command that failed lacks it.
 	IsMemberFlag func(name string) bool
@@ -22,7 +23,8 @@ type Program struct {
 
 // Command declares a top-level command without building it.
 type Command struct {
-	Name    string
+	Name string
+	// Section is omitted in a row that only replaces New of an earlier row with the same name.
 	Section Section
 	New     func() *cobra.Command
 	// Multicall also runs the command if the executable is invoked under the command's name.
@@ -31,9 +33,16 @@ type Command struct {
 
 // commands returns all top-level commands that Cobra does not add itself.
 func (p *Program) commands() []Command {
-	return append(slices.Clip(p.Commands), Command{
-		Name: "version", Section: Tools, New: newVersionCommand,
-	})
+	all := make([]Command, 0, len(p.Commands)+1)
+	for _, c := range p.Commands {
+		if c.Section != "" {
+			all = append(all, c)
+			continue
+		}
+		i := slices.IndexFunc(all, func(earlier Command) bool { return earlier.Name == c.Name })
+		all[i].New = c.New
+	}
+	return append(all, Command{Name: "version", Section: Tools, New: newVersionCommand})
 }
 
 // lookup returns the top-level command that args begin with, or nil.
@@ -97,8 +106,7 @@ func (p *Program) rootWith(commands ...Command) *cobra.Command {
 			if !version {
 				return cmd.Help()
 			}
-			_, err := fmt.Fprintln(cmd.OutOrStdout(), buildinfo.Read())
-			return err
+			return printVersion(cmd)
 		},
 	}
 	root.Flags().BoolVarP(&version, "version", "v", false, "version for "+p.Name)
@@ -109,6 +117,12 @@ func (p *Program) rootWith(commands ...Command) *cobra.Command {
 	root.SetHelpCommand(newHelpCommand())
 	for _, c := range commands {
 		root.AddCommand(c.New())
+	}
+	if p.Missing != nil {
+		adaptHelp(root, p.executable())
+	}
+	for _, missing := range p.Missing {
+		p.referToKvorum(root, missing)
 	}
 	return root
 }

@@ -21,7 +21,7 @@ import (
 
 // Main runs the command line of this process, and exits.
 func (p *Program) Main() {
-	progname.Set(p.Name)
+	progname.Set(p.executable())
 	args := p.CommandLine(os.Args)
 	if !p.RunsMember(args) {
 		delayFirstCollection()

@@ -2,6 +2,7 @@ package program
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -24,10 +25,15 @@ cluster, use "kvorum status".`,
 			if output.JSON() {
 				return terminal.PrintJSON(cmd.OutOrStdout(), buildinfo.Read())
 			}
-			_, err := fmt.Fprintln(cmd.OutOrStdout(), buildinfo.Read().String())
-			return err
+			return printVersion(cmd)
 		},
 	}
 	output.Add(cmd)
 	return cmd
+}
+
+func printVersion(cmd *cobra.Command) error {
+	_, build, _ := strings.Cut(buildinfo.Read().String(), " ")
+	_, err := fmt.Fprintln(cmd.OutOrStdout(), cmd.Root().Name(), build)
+	return err
 }

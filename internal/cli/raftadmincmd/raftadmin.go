@@ -1,4 +1,4 @@
-package toolcmd
+package raftadmincmd
 
 import (
 	"context"
@@ -12,10 +12,11 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/kvorum/kvorum/internal/api/raftadmin"
+	"github.com/kvorum/kvorum/internal/api/raftadmin/raftadminpb"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/cli/kvtext"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -63,7 +64,7 @@ docs/reference/raftadmin.md for details.`,
 	}
 	cmd.Flags().BoolVar(&c.leader, "leader", false,
 		"send the request to the leader, waiting for one if necessary")
-	cmd.Flags().StringVar(&c.healthService, "health_check_service", raftadmin.LeaderHealth,
+	cmd.Flags().StringVar(&c.healthService, "health_check_service", raftadminpb.LeaderHealth,
 		"gRPC health service name that identifies the leader for --leader")
 	cmd.Flags().DurationVar(&c.connect.Timeout, "timeout", defaultAdminTimeout,
 		"total timeout for reaching a member and completing the operation")
@@ -147,7 +148,7 @@ func (c *raftadminCommand) run(cmd *cobra.Command, args []string) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), c.connect.Timeout)
 	defer cancel()
 	if c.force {
-		ctx = metadata.AppendToOutgoingContext(ctx, raftadmin.ForceKey, "true")
+		ctx = metadata.AppendToOutgoingContext(ctx, raftadminpb.ForceKey, "true")
 	}
 	call := Call{
 		Members: members, Leader: c.leader, HealthService: c.healthService, Method: method,
@@ -184,7 +185,7 @@ type raftadminOutput struct {
 
 // Waiting reports what the call is waiting for.
 func (o *raftadminOutput) Waiting(what string) {
-	fmt.Fprintf(o.log, "kvorum: waiting for %s\n", what)
+	progname.Fprintf(o.log, "kvorum: waiting for %s\n", what)
 }
 
 // Invoking prints a request.

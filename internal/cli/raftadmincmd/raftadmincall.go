@@ -1,4 +1,4 @@
-package toolcmd
+package raftadmincmd
 
 import (
 	"context"
@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	"github.com/kvorum/kvorum/internal/api/raftadmin/raftadminpb"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
@@ -166,12 +167,14 @@ func (c *Call) explain(err error) error {
 	hint, target := "", c.Members.target
 	switch text := status.Convert(err).Message(); {
 	case strings.Contains(text, notLeaderText) && !c.Leader:
-		hint = ": send the request to the leader: kvorum raftadmin --leader multi:///" +
+		hint = progname.Adapt(": send the request to the leader: kvorum raftadmin --leader "+
+			"multi:///") +
 			strings.TrimPrefix(target, "multi:///") + ",..."
 	case strings.Contains(text, notLeaderText):
-		hint = ": run \"kvorum status\" to find the leader"
+		hint = progname.Adapt(": run \"kvorum status\" to find the leader")
 	case strings.Contains(text, "configuration changed since"):
-		hint = ": run \"kvorum raftadmin " + target + " stats\" to get latest_configuration_index"
+		hint = progname.Adapt(": run \"kvorum raftadmin ") + target + " stats\" to get " +
+			"latest_configuration_index"
 	case status.Code(err) == codes.Unimplemented:
 		hint = ": the server does not implement this RaftAdmin method"
 	// An application on package host has no users, and its errors name their own remedy.

@@ -1,4 +1,4 @@
-package toolcmd
+package raftadmincmd
 
 import (
 	"context"

@@ -25,9 +25,11 @@ import (
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/raft/history"
+	"github.com/kvorum/kvorum/internal/raft/historyfile"
 	"github.com/kvorum/kvorum/internal/recovery/inspect"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
@@ -83,7 +85,7 @@ type conflictResult struct {
 	SetAside  string   `json:"previous_data,omitempty"`
 	// Clusters lists the logical clusters that have a conflict.
 	Clusters []clusterConflict `json:"clusters,omitempty"`
-	Plan     *restore.Plan     `json:"plan,omitempty"`
+	Plan     *restoreplan.Plan `json:"plan,omitempty"`
 
 	displaced []string // the members at whose address another member responds
 }
@@ -297,7 +299,7 @@ func (c *conflictCommand) setAside(
 		}
 		fmt.Fprintf(out, "Moved the data of logical cluster %s to %s.\n", e.Name, former)
 	}
-	if r.Plan.Stores[0].Action == restore.Keep {
+	if r.Plan.Stores[0].Action == restoreplan.Keep {
 		fmt.Fprintln(out, "Start the member as usual.")
 		return nil
 	}
@@ -321,9 +323,9 @@ func (c *conflictCommand) hasDiverged(ctx context.Context, conn *client.Client) 
 // planRoot decides whether the stopped machine gives up its copy of the root.
 func (c *conflictCommand) planRoot(
 	id datadir.Identity, side *memberops.Side, members []*pb.Member, diverged bool,
-) *restore.Plan {
-	p := new(restore.Plan)
-	own, err := history.ReadStopped(vfs.Default, id.LogPath(vfs.Default, c.dataDir))
+) *restoreplan.Plan {
+	p := new(restoreplan.Plan)
+	own, err := historyfile.ReadStopped(vfs.Default, id.LogPath(vfs.Default, c.dataDir))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		p.Warn("the history of %s is unreadable: %v", c.dataDir, err)
 	}
@@ -332,18 +334,18 @@ func (c *conflictCommand) planRoot(
 		return m.ID == uint64(id.Member)
 	})
 	if listed && !diverged && own.ID() != 0 && side.History.Contains(own) {
-		p.Add(restore.RootName, restore.Keep, "")
+		p.Add(restoreplan.RootName, restoreplan.Keep, "")
 	} else {
-		c.giveUp(p, restore.RootName, c.dataDir, side)
+		c.giveUp(p, restoreplan.RootName, c.dataDir, side)
 	}
 	return p
 }
 
 // giveUp plans to replace the copy in dir with the data of a side.
-func (c *conflictCommand) giveUp(p *restore.Plan, name, dir string, side *memberops.Side) {
-	s := p.Add(name, restore.Restore, "")
+func (c *conflictCommand) giveUp(p *restoreplan.Plan, name, dir string, side *memberops.Side) {
+	s := p.Add(name, restoreplan.Restore, "")
 	s.Source, s.Revision, s.NextRevision = "member "+c.keep, side.Revision, side.Revision
-	p.GiveUp(s, vfs.Default, dir)
+	restore.GiveUp(p, s, vfs.Default, dir)
 }
 
 // setRootAside moves the files of the root's member, and prints how to start it again.

@@ -14,10 +14,10 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
-	"github.com/kvorum/kvorum/internal/raft/history"
+	"github.com/kvorum/kvorum/internal/raft/historyfile"
 	"github.com/kvorum/kvorum/internal/recovery"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
@@ -84,7 +84,7 @@ func (c clusterConflict) print(out io.Writer) {
 // planClusters adds the copies on the stopped machine that conflict with the side that is kept, and
 // returns them. That side must have a leader.
 func (c *conflictCommand) planClusters(
-	ctx context.Context, conn *client.Client, p *restore.Plan,
+	ctx context.Context, conn *client.Client, p *restoreplan.Plan,
 ) (conflicting []recovery.Copy, err error) {
 	copies, err := recovery.Copies(c.dataDir)
 	for _, e := range slices.DeleteFunc(copies, func(e recovery.Copy) bool { return !e.Active() }) {
@@ -93,7 +93,7 @@ func (c *conflictCommand) planClusters(
 			return nil, fmt.Errorf("failed to check logical cluster %s: %w", e.Name, err)
 		}
 		// An unknown history is no conflict.
-		own, _ := history.ReadStopped(vfs.Default, datadir.LogPath(vfs.Default, e.Dir))
+		own, _ := historyfile.ReadStopped(vfs.Default, datadir.LogPath(vfs.Default, e.Dir))
 		if s := sideOf(sides, c.keep); s != nil && s.Leader != "" && s.History.Conflicts(own) {
 			c.giveUp(p, e.Name, e.Dir, s)
 			conflicting = append(conflicting, e)

@@ -14,7 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/recovery"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -164,7 +164,7 @@ type RecoverResult struct {
 	Warnings      []string `json:"warnings,omitempty"`
 
 	Procedure recovery.Procedure `json:"procedure"`
-	Plan      *restore.Plan      `json:"plan,omitempty"`
+	Plan      *restoreplan.Plan  `json:"plan,omitempty"`
 }
 
 func (c *recoverCommand) run(cmd *cobra.Command, _ []string) error {

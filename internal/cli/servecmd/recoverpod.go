@@ -18,10 +18,11 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/node/config"
-	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/bounded"
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
+	"github.com/kvorum/kvorum/internal/util/osfile"
 )
 
 // A pod has no shell, and its member cannot be stopped while a command runs next to it. kvorum
@@ -57,7 +58,7 @@ func (r restartRequest) save(dataDir string) error {
 	if err != nil {
 		return err
 	}
-	return disk.WriteOutput(filepath.Join(dataDir, recoverRequestFile), data, 0o644)
+	return osfile.WriteOutput(filepath.Join(dataDir, recoverRequestFile), data, 0o644)
 }
 
 // removeRestartRequest durably removes the request, if there is one.
@@ -87,7 +88,7 @@ func flagsOfProcess(pid int) ([]string, error) {
 
 // sources describes which stores the plan replaces, and with which data.
 func (c *recoverCommand) sources() []string {
-	return append([]string{c.result.From}, c.Job.Plan.Names(restore.Restore)...)
+	return append([]string{c.result.From}, c.Job.Plan.Names(restoreplan.Restore)...)
 }
 
 // isConfirmed reports whether a plan has the confirmed source, and replaces only confirmed stores.

@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
 	"github.com/kvorum/kvorum/internal/recovery"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -107,10 +108,10 @@ func (c *recoverCommand) plan(survey *recovery.Survey) error {
 	case c.Cluster != "" && survey.Empty:
 		return usage.Errorf("--cluster requires the data directory of a member of the root")
 	case c.Cluster != "":
-		root.Action, refused = restore.Keep, errors.New("the logical cluster was not recovered")
+		root.Action, refused = restoreplan.Keep, errors.New("the logical cluster was not recovered")
 	case !survey.Empty && (procedure == recovery.NoRecovery ||
 		procedure == recovery.StartMembers && c.All): // the root may need this stopped member
-		root.Action = restore.Keep
+		root.Action = restoreplan.Keep
 	case refused != nil:
 		return refused
 	default:
@@ -131,17 +132,17 @@ func (c *recoverCommand) plan(survey *recovery.Survey) error {
 		return err
 	}
 	switch {
-	case root.Action == restore.Restore || len(job.Plan.Names(restore.Restore)) > 0:
+	case root.Action == restoreplan.Restore || len(job.Plan.Names(restoreplan.Restore)) > 0:
 		c.result.Procedure = recovery.Recover
 		return nil
-	case len(job.Plan.Names(restore.Elsewhere)) > 0:
+	case len(job.Plan.Names(restoreplan.Elsewhere)) > 0:
 		c.result.Procedure = recovery.RecoverElsewhere
 		refused = errors.New("the data to recover is on another machine")
 	case len(survey.Conflicts) > 0:
 		c.result.Procedure = recovery.ResolveConflict
 		refused = errors.Join(fmt.Errorf("the copies of %s have conflicting histories: compare "+
 			"them with \"kvorum conflict\"", strings.Join(survey.Conflicts, ", ")), job.Plan.Err())
-	case len(job.Plan.Names(restore.Skip)) > 0:
+	case len(job.Plan.Names(restoreplan.Skip)) > 0:
 		c.result.Procedure = recovery.Recover
 		refused = errors.New("the root has a quorum, but logical clusters do not: pass --all")
 	case job.Plan.Err() != nil:
@@ -196,7 +197,7 @@ func (c *recoverCommand) approve() error {
 // --at-restart, the fence itself would report that only in the member's log.
 func (c *recoverCommand) checkWitness() error {
 	w, f := c.result.Survey.Witness, c.Job.Fencing
-	mustFence := f != nil && !f.AllowUnfenced && c.Job.Plan.Stores[0].Action == restore.Restore
+	mustFence := f != nil && !f.AllowUnfenced && c.Job.Plan.Stores[0].Action == restoreplan.Restore
 	if !mustFence || w == nil || w.State != string(recovery.Unreachable) {
 		return nil
 	}
@@ -260,12 +261,12 @@ func (c *recoverCommand) restoreEmpty(survey *recovery.Survey) error {
 
 func (c *recoverCommand) printResult() {
 	r, plan := &c.result, c.Job.Plan
-	if root := plan.Stores[0]; root.Action == restore.Restore {
+	if root := plan.Stores[0]; root.Action == restoreplan.Restore {
 		r.Revision, r.NewRevision, r.Keys = root.Revision, root.NextRevision, root.Contents.Keys
 		fmt.Fprintf(c.out, "\nRecovered %s at revision %d. The cluster resumes at revision %d.\n",
 			textutil.Pluralize(r.Keys, "key"), r.Revision, r.NewRevision)
 	}
-	if n := len(plan.Names(restore.Restore)); n > 0 {
+	if n := len(plan.Names(restoreplan.Restore)); n > 0 {
 		fmt.Fprintf(c.out, "Recovered %s.\n", textutil.Pluralize(n, "logical cluster"))
 	}
 	for _, s := range plan.Stores[1:] { // the plan may lack them
@@ -291,11 +292,11 @@ func (c *recoverCommand) nextSteps() (steps []string) {
 	} else if !c.start {
 		steps = []string{"Start this member as usual, for example with \"systemctl start kvorum\"."}
 	}
-	replacesRoot := !c.Rehearsal && plan.Stores[0].Action == restore.Restore
+	replacesRoot := !c.Rehearsal && plan.Stores[0].Action == restoreplan.Restore
 	if replacesRoot {
 		steps = append(steps, rejoinStep)
 	}
-	if names := plan.Names(restore.Elsewhere); len(names) > 0 {
+	if names := plan.Names(restoreplan.Elsewhere); len(names) > 0 {
 		steps = append(steps, fmt.Sprintf("Recover the logical clusters %s on the machines that "+
 			"the plan names.", strings.Join(names, ", ")))
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/kvorum/kvorum/internal/recovery/inspect"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
@@ -69,7 +70,9 @@ func (f *giveUpFlags) loadConfig() error {
 }
 
 // survey completes a plan with the evidence that kvorum recover uses. It requires loadConfig.
-func (f *giveUpFlags) survey(ctx context.Context, p *restore.Plan, copies []recovery.Copy) error {
+func (f *giveUpFlags) survey(
+	ctx context.Context, p *restoreplan.Plan, copies []recovery.Copy,
+) error {
 	o := f.options
 	o.DataDir, o.LogDir = f.dataDir, f.logDir
 	return recovery.CheckGivenUp(ctx, o, p, copies)
@@ -97,8 +100,8 @@ type setAsideResult struct {
 	Kept      string `json:"previous_data,omitempty"`
 	AtRestart bool   `json:"at_restart,omitempty"`
 	// Clusters is the number of logical clusters whose data stays in place.
-	Clusters int           `json:"remaining_clusters"`
-	Plan     *restore.Plan `json:"plan,omitempty"`
+	Clusters int               `json:"remaining_clusters"`
+	Plan     *restoreplan.Plan `json:"plan,omitempty"`
 
 	// isRedundant is set if other sources are known to have the data that was moved.
 	isRedundant bool
@@ -199,7 +202,7 @@ func (c *setAsideCommand) move(ctx context.Context) (r setAsideResult, err error
 		err = c.survey(ctx, r.Plan, copies)
 		r.isRedundant = len(r.Plan.Warnings) == 0
 	}
-	if r.Clusters = len(r.Plan.Names(restore.Keep)); c.dryRun || err != nil {
+	if r.Clusters = len(r.Plan.Names(restoreplan.Keep)); c.dryRun || err != nil {
 		return r, err
 	}
 	if r.Kept, err = datadir.SetAside(vfs.Default, c.dataDir, c.logDir, c.all,
@@ -209,15 +212,15 @@ func (c *setAsideCommand) move(ctx context.Context) (r setAsideResult, err error
 	return r, removeRestartRequest(c.dataDir) // it would apply to the next data
 }
 
-func (c *setAsideCommand) plan(copies []recovery.Copy) *restore.Plan {
-	p := new(restore.Plan)
+func (c *setAsideCommand) plan(copies []recovery.Copy) *restoreplan.Plan {
+	p := new(restoreplan.Plan)
 	add := func(name, dir string, moves bool) {
-		if s := p.Add(name, restore.Keep, ""); moves {
-			s.Action = restore.SetAside
-			p.GiveUp(s, vfs.Default, dir)
+		if s := p.Add(name, restoreplan.Keep, ""); moves {
+			s.Action = restoreplan.SetAside
+			restore.GiveUp(p, s, vfs.Default, dir)
 		}
 	}
-	add(restore.RootName, c.dataDir, datadir.HasMember(vfs.Default, c.dataDir))
+	add(restoreplan.RootName, c.dataDir, datadir.HasMember(vfs.Default, c.dataDir))
 	for _, e := range copies {
 		add(e.Name, e.Dir, c.all)
 	}
@@ -240,7 +243,7 @@ func checkClustersStopped(dataDir string) error {
 
 // checkRoot rejects the directories of other programs, and sets c.logDir to the separate Raft log
 // that is moved with the directory. It adds a warning to p if such a log is not moved.
-func (c *setAsideCommand) checkRoot(p *restore.Plan) error {
+func (c *setAsideCommand) checkRoot(p *restoreplan.Plan) error {
 	if migration.HasEtcdData(vfs.Default, c.dataDir) {
 		return usage.Errorf("%s holds etcd's data: move its subdirectory member away instead",
 			c.dataDir)
@@ -290,14 +293,14 @@ func (c *setAsideCommand) checkRoot(p *restore.Plan) error {
 
 // planOrphanedLog adds a separate Raft log to p that is moved although the directory is empty. A
 // data directory that is not mounted looks the same as a lost one.
-func (c *setAsideCommand) planOrphanedLog(p *restore.Plan) error {
+func (c *setAsideCommand) planOrphanedLog(p *restoreplan.Plan) error {
 	root := p.Stores[0]
-	if root.Action != restore.Keep {
+	if root.Action != restoreplan.Keep {
 		return nil
 	}
 	orphaned, err := datadir.HasOrphanedLog(vfs.Default, c.dataDir, c.logDir)
 	if orphaned {
-		root.Action = restore.SetAside
+		root.Action = restoreplan.SetAside
 		p.Warn("only the Raft log in %s is moved, because %s has no member's data. If that "+
 			"directory is not mounted or has another path, move the log back: its member cannot "+
 			"start without it", c.logDir, c.dataDir)

@@ -1,4 +1,4 @@
-package backupcmd
+package snapshotcmd
 
 import (
 	"errors"
@@ -8,12 +8,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/recovery/snapshotfile"
+	"github.com/kvorum/kvorum/internal/ops/snapshotfile"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
-// NewSnapshotCommand returns "kvorum snapshot" and its subcommands.
+// NewSnapshotCommand returns "kvorum snapshot" without "restore".
 func NewSnapshotCommand() *cobra.Command {
 	return cmdutil.NewParentCommand("snapshot", "Save, check and restore snapshot files",
 		`A snapshot is a full backup of the cluster's data in etcd's format, which etcdutl also reads.
@@ -22,7 +22,7 @@ func NewSnapshotCommand() *cobra.Command {
 starting one member of the application with --restore-snapshot FILE.`,
 		`  kvorum snapshot save backup.db
   kvorum snapshot status backup.db`,
-		newSnapshotSaveCommand(), newSnapshotStatusCommand(), newSnapshotRestoreCommand())
+		newSnapshotSaveCommand(), newSnapshotStatusCommand())
 }
 
 type snapshotStatusCommand struct {
@@ -95,7 +95,7 @@ func (c *snapshotStatusCommand) runSet(cmd *cobra.Command, dir string) error {
 	files := []string{snapshotfile.RootFile(dir)}
 	entries, failures := snapshotfile.Clusters(files[0])
 	for _, e := range entries {
-		files = append(files, snapshotfile.ClusterFile(dir, e))
+		files = append(files, snapshotfile.ClusterFile(dir, e.Name, e.ID))
 	}
 	all := []SnapshotStatus{}
 	var t terminal.Table

@@ -1,4 +1,4 @@
-package backupcmd
+package snapshotcmd
 
 import (
 	"cmp"
@@ -18,11 +18,12 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
-	"github.com/kvorum/kvorum/internal/member/maintenance"
+	"github.com/kvorum/kvorum/internal/cluster/rpcext"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/clusterops"
-	"github.com/kvorum/kvorum/internal/recovery/snapshotfile"
+	"github.com/kvorum/kvorum/internal/ops/snapshotfile"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -225,13 +226,13 @@ func (c *snapshotSaveCommand) print(cmd *cobra.Command, saved []savedSnapshot) e
 		}
 		warnKept(cmd, s.File, s.Kept)
 		if s.Stale && c.stale {
-			fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: %s may be stale, because no quorum "+
-				"confirmed it\n", s.File)
+			progname.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: %s may be stale, because no "+
+				"quorum confirmed it\n", s.File)
 		}
 		if s.Unconfirmed > 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: %s lacks the last %s from before the "+
-				"member's restart, which no leader has confirmed: keep the data directory, from "+
-				"which \"kvorum recover\" restores every entry\n", s.File,
+			progname.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: %s lacks the last %s from "+
+				"before the member's restart, which no leader has confirmed: keep the data "+
+				"directory, from which \"kvorum recover\" restores every entry\n", s.File,
 				textutil.Pluralize(s.Unconfirmed, "Raft log entry"))
 		}
 	}
@@ -249,12 +250,12 @@ func (c *snapshotSaveCommand) print(cmd *cobra.Command, saved []savedSnapshot) e
 func (c *snapshotSaveCommand) checkComplete(saved []savedSnapshot) (err error) {
 	for _, s := range saved {
 		if s.Stale && !c.stale {
-			err = errors.Join(err, usage.Unavailable(fmt.Errorf("%s may be stale, because no "+
+			err = errors.Join(err, usage.Unavailable(progname.Errorf("%s may be stale, because no "+
 				"quorum confirmed it: check \"kvorum status\", and pass all members to "+
 				"--endpoints, or accept it with --stale", s.File)))
 		}
 		if len(s.LeftOut) > 0 && !c.all && !c.rootOnly {
-			err = errors.Join(err, fmt.Errorf("%s leaves out the data of %s: for a complete "+
+			err = errors.Join(err, progname.Errorf("%s leaves out the data of %s: for a complete "+
 				"backup, run \"kvorum snapshot save --all DIRECTORY\", or accept it with "+
 				"--root-only", s.File, textutil.Pluralize(len(s.LeftOut), "logical cluster")))
 		}
@@ -265,12 +266,12 @@ func (c *snapshotSaveCommand) checkComplete(saved []savedSnapshot) (err error) {
 // warnKept reports that the previous file at path was renamed, unless kept is nil.
 func warnKept(cmd *cobra.Command, path string, kept *snapshotfile.Kept) {
 	if kept != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: kept the previous %s as %s, because %s: "+
-			"check --endpoints, and that the cluster has not lost its data\n", path, kept.File,
+		progname.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: kept the previous %s as %s, because "+
+			"%s: check --endpoints, and that the cluster has not lost its data\n", path, kept.File,
 			kept.Reason)
 	}
 	if kept != nil && kept.Deleted != "" {
-		fmt.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: deleted %s, the kept file with the "+
+		progname.Fprintf(cmd.ErrOrStderr(), "kvorum: warning: deleted %s, the kept file with the "+
 			"fewest writes: rename a kept file to protect it\n", kept.Deleted)
 	}
 }
@@ -336,13 +337,13 @@ func (s *snapshotSaver) saveAll(ctx context.Context, dir string) ([]savedSnapsho
 		}
 		all[0].File, all[0].LeftOut = snapshotfile.RootFile(dir), nil
 		for _, e := range entries {
-			saved, err := s.saveCluster(ctx, snapshotfile.ClusterFile(temp, e), e.ID)
+			saved, err := s.saveCluster(ctx, snapshotfile.ClusterFile(temp, e.Name, e.ID), e.ID)
 			if err != nil {
 				all[0].LeftOut = append(all[0].LeftOut, e.Name)
 				failures = errors.Join(failures, fmt.Errorf("%s was not saved: %w", e.Name, err))
 				continue
 			}
-			saved.File = snapshotfile.ClusterFile(dir, e)
+			saved.File = snapshotfile.ClusterFile(dir, e.Name, e.ID)
 			all = append(all, saved)
 		}
 		return cmp.Or(err, context.Cause(ctx))
@@ -376,11 +377,11 @@ func (s *snapshotSaver) saveNamed(
 func (s *snapshotSaver) saveCluster(
 	ctx context.Context, path string, id uint64,
 ) (saved savedSnapshot, err error) {
-	ctx = metadata.AppendToOutgoingContext(ctx, maintenance.SnapshotClusterKey,
+	ctx = metadata.AppendToOutgoingContext(ctx, rpcext.SnapshotClusterKey,
 		fmt.Sprintf("%x", id))
 	saved, err = s.download(ctx, path, id)
 	if status.Code(err) == codes.FailedPrecondition {
-		ctx = metadata.AppendToOutgoingContext(ctx, maintenance.SnapshotStaleKey, "true")
+		ctx = metadata.AppendToOutgoingContext(ctx, rpcext.SnapshotStaleKey, "true")
 		saved, err = s.download(ctx, path, id)
 		saved.Stale = true
 	}
@@ -404,7 +405,7 @@ func (s *snapshotSaver) download(
 		if cluster != 0 && piece.GetHeader().GetClusterId() != cluster {
 			return nil, errNoClusterSnapshots
 		}
-		saved.Unconfirmed = max(saved.Unconfirmed, maintenance.UnconfirmedOf(piece))
+		saved.Unconfirmed = max(saved.Unconfirmed, rpcext.UnconfirmedOf(piece))
 		return piece, nil
 	}
 	if path == snapshotfile.StandardStream {

@@ -5,6 +5,5 @@ import "github.com/kvorum/kvorum/internal/cli/program"
 // Commands are the top-level commands of this group.
 var Commands = []program.Command{
 	{Name: "status", Section: program.Common, New: NewStatusCommand},
-	{Name: "check", Section: program.Administration, New: NewCheckCommand},
 	{Name: "top", Section: program.Maintenance, New: NewTopCommand},
 }

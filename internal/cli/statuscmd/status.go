@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/ops/clusterops"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/util/flagcheck"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -139,7 +140,7 @@ func (c *statusCommand) run(cmd *cobra.Command, _ []string) error {
 		err = terminal.PrintJSON(out, o.Rows)
 	default:
 		printStatus(out, o.Assessment)
-		printFindings(cmd.ErrOrStderr(), o.Findings)
+		PrintFindings(cmd.ErrOrStderr(), o.Findings)
 	}
 	switch {
 	case err == nil && checker.Bundle:
@@ -203,9 +204,9 @@ func (c *statusCommand) check(
 	return o, err
 }
 
-// printFindings prints each cause once. A consequence gets its own remedy only if it is critical,
+// PrintFindings prints each cause once. A consequence gets its own remedy only if it is critical,
 // in case that the cause cannot be removed.
-func printFindings(out io.Writer, all health.Findings) {
+func PrintFindings(out io.Writer, all health.Findings) {
 	for _, g := range all.Group() {
 		printMessages(out, "", g)
 		printRemedies(out, "  ", g.Findings)
@@ -236,12 +237,12 @@ func printRemedies(out io.Writer, indent string, all health.Findings) {
 		}
 	}
 	for _, f := range all {
-		printOnce("remedy: " + f.Remedy)
+		printOnce("remedy: " + progname.AdaptRemedy(f.Remedy))
 		switch {
 		case f.Commands == nil:
 		case f.Commands[0].Machine == "":
-			printOnce("run: " + f.Command)
-		default:
+			printOnce("run: " + progname.AdaptLine(f.Command))
+		default: // a member's machine has kvorum
 			printOnce("run on " + f.Commands[0].Machine + ": " + f.Command)
 		}
 	}

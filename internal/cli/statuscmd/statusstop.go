@@ -87,5 +87,5 @@ func (d stopDecision) print(out io.Writer) {
 		fmt.Fprintf(out, "  and %s; -o json lists all\n",
 			textutil.Pluralize(more, "more logical cluster"))
 	}
-	printFindings(out, causes)
+	PrintFindings(out, causes)
 }

@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kvorum/kvorum/internal/member/monitor"
-	"github.com/kvorum/kvorum/internal/member/traffic"
+	"github.com/kvorum/kvorum/internal/cluster/latency"
+	"github.com/kvorum/kvorum/internal/cluster/traffic"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -85,7 +85,7 @@ func (c *topCommand) run(cmd *cobra.Command) error {
 	}
 	ctx, out := cmd.Context(), cmd.OutOrStdout()
 	for {
-		var top monitor.Top
+		var top latency.Top
 		if err := api.Get(ctx, "/console/v1/top?"+query.Encode(), &top); err != nil {
 			if c.watch && ctx.Err() != nil {
 				return nil
@@ -101,7 +101,7 @@ func (c *topCommand) run(cmd *cobra.Command) error {
 	}
 }
 
-func (c *topCommand) print(out io.Writer, top monitor.Top) error {
+func (c *topCommand) print(out io.Writer, top latency.Top) error {
 	if c.output.JSON() {
 		return terminal.PrintJSON(out, top)
 	}

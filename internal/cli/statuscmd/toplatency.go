@@ -6,12 +6,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/member/monitor"
+	"github.com/kvorum/kvorum/internal/cluster/latency"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
 // printLatency prints where the latency goes, and its causes.
-func printLatency(out io.Writer, top monitor.Top) {
+func printLatency(out io.Writer, top latency.Top) {
 	l := top.Latency
 	if l == nil {
 		fmt.Fprintln(out, "The latency is unknown, because the member at this endpoint does not "+
@@ -29,7 +30,7 @@ func printLatency(out io.Writer, top monitor.Top) {
 		fmt.Fprintf(out, "The latency of member %s is missing: %s\n", what, m.Error)
 	}
 	if l.Advice != "" {
-		defer fmt.Fprintln(out, l.Advice)
+		defer fmt.Fprintln(out, progname.AdaptRemedy(l.Advice))
 	}
 	if len(l.Timeline) == 0 {
 		return
@@ -37,11 +38,12 @@ func printLatency(out io.Writer, top monitor.Top) {
 	fmt.Fprintln(out)
 	printSplits(out, l.Splits)
 	fmt.Fprintln(out)
-	period := func(c monitor.Cause) string {
+	period := func(c latency.Cause) string {
 		return c.From.Local().Format(time.TimeOnly) + " to " + c.To.Local().Format(time.TimeOnly)
 	}
 	for _, c := range l.Causes {
-		fmt.Fprintf(out, "Cause, %s: %s\n  remedy: %s\n", period(c), c.Message, c.Remedy)
+		fmt.Fprintf(out, "Cause, %s: %s\n  remedy: %s\n", period(c), c.Message,
+			progname.AdaptRemedy(c.Remedy))
 	}
 	switch {
 	case len(l.Causes) > 0:
@@ -55,7 +57,7 @@ func printLatency(out io.Writer, top monitor.Top) {
 	}
 }
 
-func printSplits(out io.Writer, all monitor.Splits) {
+func printSplits(out io.Writer, all latency.Splits) {
 	head := []string{
 		"LATENCY", "REQUESTS", "MEAN", "QUEUEING", "DISK", "NETWORK", "APPLY", "UNKNOWN",
 	}
@@ -64,13 +66,13 @@ func printSplits(out io.Writer, all monitor.Splits) {
 	}
 	var t terminal.Table
 	t.Add(head...)
-	add := func(name string, s monitor.Split) {
+	add := func(name string, s latency.Split) {
 		if s.Requests == 0 {
 			return
 		}
 		cells := []string{name, fmt.Sprintf("%.0f", s.Requests)}
 		for _, ms := range []float64{s.Total, s.Queueing, s.Disk, s.Network, s.Apply, s.Unknown} {
-			cells = append(cells, monitor.FormatMillis(ms))
+			cells = append(cells, latency.FormatMillis(ms))
 		}
 		t.Add(cells[:len(head)]...)
 	}

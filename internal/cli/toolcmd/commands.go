@@ -7,5 +7,4 @@ var Commands = []program.Command{
 	{Name: "up", Section: program.Common, New: NewUpCommand},
 	{Name: "inspect", Section: program.Recovery, New: NewInspectCommand},
 	{Name: "hammer", Section: program.Tools, New: NewHammerCommand},
-	{Name: "raftadmin", Section: program.Tools, New: NewRaftadminCommand, Multicall: true},
 }

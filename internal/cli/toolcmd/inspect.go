@@ -12,8 +12,8 @@ import (
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
-	"github.com/kvorum/kvorum/internal/ops/devcluster"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
+	"github.com/kvorum/kvorum/internal/ops/updir"
 	"github.com/kvorum/kvorum/internal/recovery/inspect"
 	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -65,7 +65,7 @@ func (c *inspectCommand) run(cmd *cobra.Command, args []string) error {
 		}
 		return c.print(cmd.OutOrStdout(), report, report.Damage)
 	}
-	if devcluster.Endpoints(args[0]) != nil {
+	if updir.Endpoints(args[0]) != nil {
 		return usage.Errorf("%s holds a whole \"kvorum up\" cluster: specify the data directory "+
 			"of one "+
 			"member, such as %s", args[0], filepath.Join(args[0], "node1"))

@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node/daemon"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/ops/devcluster"
+	"github.com/kvorum/kvorum/internal/ops/updir"
 	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -66,11 +67,11 @@ with "raft" report the elections, votes, snapshots and membership changes.`,
 		},
 		RunE: c.run,
 	}
-	cmd.PersistentFlags().StringVar(&c.dir, "dir", devcluster.DefaultDir,
+	cmd.PersistentFlags().StringVar(&c.dir, "dir", updir.DefaultDir,
 		"directory that holds the cluster's configuration and data")
 	flagcheck.MarkPath(cmd.PersistentFlags(), "dir")
 	cmd.Flags().IntVar(&c.nodes, "nodes", 0,
-		fmt.Sprintf("number of members in a new cluster, 1 to %d (default %d)", devcluster.MaxNodes,
+		fmt.Sprintf("number of members in a new cluster, 1 to %d (default %d)", updir.MaxNodes,
 			devcluster.DefaultNodes))
 	cmd.Flags().IntVar(&c.basePort, "base-port", 0,
 		"first port of a new cluster; each member uses two (0: the ports of etcd's Procfile)")
@@ -104,13 +105,13 @@ with "raft" report the elections, votes, snapshots and membership changes.`,
 
 // validate checks the flag values.
 func (c *upCommand) validate(cmd *cobra.Command) error {
-	if cmd.Flags().Changed("nodes") && (c.nodes < 1 || c.nodes > devcluster.MaxNodes) {
+	if cmd.Flags().Changed("nodes") && (c.nodes < 1 || c.nodes > updir.MaxNodes) {
 		return usage.Errorf("invalid --nodes %d: must be between 1 and %d", c.nodes,
-			devcluster.MaxNodes)
+			updir.MaxNodes)
 	}
-	if c.basePort < 0 || c.basePort > 65535-2*devcluster.MaxNodes {
+	if c.basePort < 0 || c.basePort > 65535-2*updir.MaxNodes {
 		return usage.Errorf("invalid --base-port %d: must be between 1 and %d", c.basePort,
-			65535-2*devcluster.MaxNodes)
+			65535-2*updir.MaxNodes)
 	}
 	if cmd.Flags().Changed("archive-key") && c.archive.KeyFile == "" && c.archive.At != "" {
 		return usage.Errorf("--archive-key is empty: specify a key file, or omit the flag")

@@ -1,4 +1,4 @@
-package monitor
+package latency
 
 import (
 	"cmp"
@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/kvorum/kvorum/internal/member/traffic"
+	"github.com/kvorum/kvorum/internal/cluster/traffic"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 

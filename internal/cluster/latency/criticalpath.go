@@ -1,11 +1,11 @@
-package monitor
+package latency
 
 import (
 	"cmp"
 	"slices"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/member/traffic"
+	"github.com/kvorum/kvorum/internal/cluster/traffic"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -20,22 +20,22 @@ import (
 
 const intervalSeconds = int64(traffic.Interval / time.Second)
 
-// memberTimes is what one member has recorded in a time range.
-type memberTimes struct {
+// MemberTimes is what one member has recorded in a time range.
+type MemberTimes struct {
 	id   group.MemberID
 	name string
-	// stages is keyed by stageSample.Start. It is empty if the member has not reported.
-	stages  map[int64]*stageSample
+	// stages is keyed by StageSample.Start. It is empty if the member has not reported.
+	stages  map[int64]*StageSample
 	timings []traffic.Timings
 	// pauses and elections are those of stages.
-	pauses    []pause
+	pauses    []Pause
 	elections []traffic.Span
 }
 
 // interval is the cluster during one traffic.Interval.
 type interval struct {
 	start   int64
-	members []*memberTimes
+	members []*MemberTimes
 }
 
 // peerLink is the link between two members, with the lower ID first.
@@ -57,24 +57,24 @@ type path struct {
 	incomplete bool
 }
 
-func (in interval) member(id group.MemberID) *memberTimes {
+func (in interval) member(id group.MemberID) *MemberTimes {
 	for _, m := range in.members {
 		if m.id == id {
 			return m
 		}
 	}
-	return &memberTimes{id: id, name: id.String()} // it has been removed since
+	return &MemberTimes{id: id, name: id.String()} // it has been removed since
 }
 
 // sample returns nil if the member was not running or has not reported.
-func (in interval) sample(id group.MemberID) *stageSample { return in.member(id).stages[in.start] }
+func (in interval) sample(id group.MemberID) *StageSample { return in.member(id).stages[in.start] }
 
 // syncs returns the syncs of a member, whose Count is 0 if they are unknown. Members sample at
 // different moments, so the sync for a lone write can be in an adjacent interval.
-func (in interval) syncs(id group.MemberID) stageTime {
+func (in interval) syncs(id group.MemberID) StageTime {
 	stages := in.member(id).stages
 	if stages[in.start] == nil { // the disk may have been different before a restart
-		return stageTime{}
+		return StageTime{}
 	}
 	for _, offset := range []int64{0, intervalSeconds, -intervalSeconds} {
 		s := stages[in.start+offset]
@@ -82,7 +82,7 @@ func (in interval) syncs(id group.MemberID) stageTime {
 			return s.Sync
 		}
 	}
-	return stageTime{}
+	return StageTime{}
 }
 
 // roundTrips describes the round-trip times of a link. They are 0 if they are unknown.
@@ -170,10 +170,10 @@ func (in interval) addLink(p *path, l peerLink) {
 }
 
 // voters returns the voters as the sample's own member sees them, which may include itself.
-func (s *stageSample) voters(own group.MemberID) []linkTiming {
-	self := linkTiming{Peer: own, Learner: s.Learner, Connected: true}
-	return slices.DeleteFunc(append([]linkTiming{self}, s.Links...),
-		func(l linkTiming) bool { return l.Learner })
+func (s *StageSample) voters(own group.MemberID) []LinkTiming {
+	self := LinkTiming{Peer: own, Learner: s.Learner, Connected: true}
+	return slices.DeleteFunc(append([]LinkTiming{self}, s.Links...),
+		func(l LinkTiming) bool { return l.Learner })
 }
 
 // votes returns the path to each voter's confirmation that is known, and the number required.
@@ -228,7 +228,7 @@ func (in interval) diskPath(id group.MemberID, seconds float64) path {
 	return path{disk: syncs.mean(), busy: busyShare(syncs, seconds), disks: []group.MemberID{id}}
 }
 
-func busyShare(t stageTime, seconds float64) float64 {
+func busyShare(t StageTime, seconds float64) float64 {
 	return min(float64(t.Total)/(1000*seconds), 1)
 }
 
@@ -246,7 +246,7 @@ func (in interval) split(
 		return s, path{}
 	}
 	p := in.criticalPath(at, kind, timings.Seconds)
-	var applies stageTime
+	var applies StageTime
 	own := in.sample(at)
 	if own != nil {
 		applies = own.Apply

@@ -1,4 +1,4 @@
-package monitor
+package latency
 
 import (
 	"maps"
@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/member/traffic"
+	"github.com/kvorum/kvorum/internal/cluster/traffic"
 )
 
 // Latency explains the latency of the cluster's requests in a time range.
@@ -78,14 +78,14 @@ func (s *Splits) round() {
 	}
 }
 
-// explainLatency splits the latency of the members' requests, and finds its causes. Each interval
+// Explain splits the latency of the members' requests, and finds its causes. Each interval
 // is judged separately, with its own leader. The causes have no texts yet.
-func explainLatency(members []*memberTimes) *Latency {
+func Explain(members []*MemberTimes) *Latency {
 	served := map[int64][]servedBy{}
 	for _, m := range members {
 		for i := range m.timings {
 			start := m.timings[i].Start.Unix()
-			served[start] = append(served[start], servedBy{memberTimes: m, Timings: &m.timings[i]})
+			served[start] = append(served[start], servedBy{MemberTimes: m, Timings: &m.timings[i]})
 		}
 	}
 	l := &Latency{Timeline: []LatencyPoint{}, Missing: []MissingMember{}}
@@ -136,7 +136,7 @@ func explainLatency(members []*memberTimes) *Latency {
 }
 
 // firstSample returns the zero time for a member that has not reported.
-func (m *memberTimes) firstSample() time.Time {
+func (m *MemberTimes) firstSample() time.Time {
 	if len(m.stages) == 0 {
 		return time.Time{}
 	}
@@ -145,7 +145,7 @@ func (m *memberTimes) firstSample() time.Time {
 
 // servedBy describes the requests that one member has served in one interval.
 type servedBy struct {
-	*memberTimes
+	*MemberTimes
 	*traffic.Timings
 	splits [traffic.Kinds]Split
 	paths  [traffic.Kinds]path

@@ -1,4 +1,4 @@
-package monitor
+package latency
 
 import (
 	"fmt"
@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/cluster/traffic"
 	"github.com/kvorum/kvorum/internal/kv/auth"
-	"github.com/kvorum/kvorum/internal/member/traffic"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -46,20 +46,20 @@ type scene struct {
 var batchJob = traffic.Identity{Address: "10.0.0.9", User: "batch", API: "grpc"}
 
 // membersOf returns the reports for consecutive intervals. noise returns a factor for each value.
-func membersOf(noise func() float32, scenes ...scene) (all []*memberTimes) {
+func membersOf(noise func() float32, scenes ...scene) (all []*MemberTimes) {
 	for id := group.MemberID(1); id <= 3; id++ {
-		report := memberTop{}
+		report := MemberTop{}
 		for i, s := range scenes {
 			if id != s.silent && id != s.down {
 				s.record(&report, id, int64(i)*intervalSeconds, noise)
 			}
 		}
-		all = append(all, report.times(id, fmt.Sprint("m", id)))
+		all = append(all, report.Times(id, fmt.Sprint("m", id)))
 	}
 	return all
 }
 
-func (s scene) record(r *memberTop, id group.MemberID, start int64, noise func() float32) {
+func (s scene) record(r *MemberTop, id group.MemberID, start int64, noise func() float32) {
 	count := s.count
 	if count == 0 {
 		count = 200
@@ -68,13 +68,13 @@ func (s scene) record(r *memberTop, id group.MemberID, start int64, noise func()
 		end := 1000*start + 5000 - earlier
 		return traffic.Span{From: end - millis, To: end}
 	}
-	sample := stageSample{
+	sample := StageSample{
 		Start: start, Leader: max(s.leader, 1),
-		Sync:  stageTime{count, count * (1 + s.sync[id]) * noise()},
-		Apply: stageTime{count, count * (0.1 + s.apply[id]) * noise()},
+		Sync:  StageTime{count, count * (1 + s.sync[id]) * noise()},
+		Apply: StageTime{count, count * (0.1 + s.apply[id]) * noise()},
 	}
 	if s.paused[id] > 0 {
-		sample.Pause = pause{span(s.paused[id], s.earlier[id])}
+		sample.Pause = Pause{span(s.paused[id], s.earlier[id])}
 	}
 	if s.election {
 		sample.Election = span(3000, s.earlier[id])
@@ -86,10 +86,10 @@ func (s scene) record(r *memberTop, id group.MemberID, start int64, noise func()
 			best = took
 		}
 		if peer == s.down {
-			sample.Links = append(sample.Links, linkTiming{Peer: peer})
+			sample.Links = append(sample.Links, LinkTiming{Peer: peer})
 		} else if peer != id {
-			sample.Links = append(sample.Links, linkTiming{
-				Peer: peer, Connected: true, RoundTrip: stageTime{1, took * noise()}, Best: best,
+			sample.Links = append(sample.Links, LinkTiming{
+				Peer: peer, Connected: true, RoundTrip: StageTime{1, took * noise()}, Best: best,
 			})
 		}
 	}
@@ -216,7 +216,7 @@ func TestLatencyCauses(t *testing.T) {
 		for seed := range uint64(20) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			noise := func() float32 { return 0.9 + 0.2*random.Float32() }
-			l := explainLatency(membersOf(noise, c.scene))
+			l := Explain(membersOf(noise, c.scene))
 			l.advise(0, 3, false)
 			w := l.Writes
 			parts := map[string]float64{
@@ -240,7 +240,7 @@ func TestLatencyAcrossALeaderChange(t *testing.T) {
 	delay := [4]float32{3: 50}
 	before := scene{delay: delay, writes: [4]float32{1: 1.4}}
 	during := scene{leader: 3, delay: delay, writes: [4]float32{1: 52}}
-	l := explainLatency(membersOf(func() float32 { return 1 }, before, during, during, before))
+	l := Explain(membersOf(func() float32 { return 1 }, before, during, during, before))
 	if summaries(l.Causes) != "slow links of m3" || len(l.Notes) > 0 || len(l.Timeline) != 4 {
 		t.Fatalf("got %+v", l)
 	}
@@ -252,7 +252,7 @@ func TestLatencyAcrossALeaderChange(t *testing.T) {
 func TestElectionIsSampledAfterTheWriteHasEnded(t *testing.T) {
 	delayed := scene{longest: 1200, earlier: [4]int64{-4900}, writes: [4]float32{2: 8}}
 	sampled := scene{election: true, earlier: [4]int64{2: 5000}, writes: [4]float32{2: 1.6}}
-	l := explainLatency(membersOf(func() float32 { return 1 }, delayed, sampled))
+	l := Explain(membersOf(func() float32 { return 1 }, delayed, sampled))
 	if summaries(l.Causes) != "leader election" || l.Causes[0].To.Unix() != 10 {
 		t.Errorf("got %+v", l)
 	}
@@ -263,11 +263,11 @@ func TestLongPauseIsOneCause(t *testing.T) {
 	during := scene{silent: 3, writes: [4]float32{1: 1.4}}
 	after := scene{paused: [4]int64{3: 40_000}, writes: [4]float32{1: 1.4}}
 	exact := func() float32 { return 1 }
-	l := explainLatency(membersOf(exact, before, during, during, during, after))
+	l := Explain(membersOf(exact, before, during, during, during, after))
 	if summaries(l.Causes) != "pause of m3" || l.Causes[0].Delay != 40 {
 		t.Errorf("got %+v", l)
 	}
-	l = explainLatency(membersOf(exact, during, after))
+	l = Explain(membersOf(exact, during, after))
 	if len(l.Missing) > 0 {
 		t.Errorf("the pause counts as a restart: %+v", l.Missing)
 	}
@@ -276,7 +276,7 @@ func TestLongPauseIsOneCause(t *testing.T) {
 func TestLatencyReportsTheHistoryThatARestartHasLost(t *testing.T) {
 	before := scene{silent: 1, sync: [4]float32{1: 40}, writes: [4]float32{2: 60}, down: 3}
 	after := scene{writes: [4]float32{2: 1.6}, down: 3}
-	l := explainLatency(membersOf(func() float32 { return 1 }, before, after))
+	l := Explain(membersOf(func() float32 { return 1 }, before, after))
 	if len(l.Missing) != 1 || l.Missing[0].Member != "m1" || l.Missing[0].Before.Unix() != 10 ||
 		l.Timeline[0].Writes.Unknown < 50 {
 		t.Errorf("got %+v", l)
@@ -287,7 +287,7 @@ func TestMissingSamplesDoNotBlameTheRemainingMember(t *testing.T) {
 	all := scene{delay: [4]float32{0, 20, 20, 20}, writes: [4]float32{1: 42}}
 	members := membersOf(func() float32 { return 1 }, all)
 	members[1].stages, members[2].stages = nil, nil
-	l := explainLatency(members)
+	l := Explain(members)
 	if summaries(l.Causes) != "all measured links are slow" || l.Writes.Network < 40 {
 		t.Errorf("got %+v", l)
 	}
@@ -296,7 +296,7 @@ func TestMissingSamplesDoNotBlameTheRemainingMember(t *testing.T) {
 func TestRequestsMeetASlowLinkBeforeThePings(t *testing.T) {
 	onset := scene{count: 2, sync: [4]float32{1: 1}, writes: [4]float32{1: 602}}
 	measured := scene{delay: [4]float32{0, 300, 300, 300}, writes: [4]float32{1: 602}}
-	l := explainLatency(membersOf(func() float32 { return 1 }, onset, measured))
+	l := Explain(membersOf(func() float32 { return 1 }, onset, measured))
 	if w := l.Timeline[0].Writes; w.Queueing > 2 {
 		t.Errorf("got %+v", w)
 	}
@@ -311,25 +311,9 @@ func TestLinkThatIsSlowForAPartOfAnInterval(t *testing.T) {
 			m.stages[0].Links[i].Peak = 600
 		}
 	}
-	l := explainLatency(members)
+	l := Explain(members)
 	if len(l.Causes) != 1 || l.Causes[0].took != 600 || l.Writes.Queueing > 2 {
 		t.Errorf("got %+v", l)
-	}
-}
-
-func TestLinkDelayIgnoresTheCPU(t *testing.T) {
-	const ms = time.Millisecond
-	var d linkDelay
-	for i, round := range []struct{ shortest, cpuWait, want time.Duration }{
-		{ms, 0, ms},
-		{25 * ms, 15 * ms, ms}, {25 * ms, 15 * ms, ms}, // a busy machine
-		{60 * ms, 5 * ms, ms}, {60 * ms, 2 * ms, 50 * ms}, // and a slow link
-		{2 * ms, 0, 2 * ms}, {60 * ms, 0, 60 * ms}, // an idle machine
-	} {
-		d.record(round.shortest, round.cpuWait)
-		if d.current != round.want {
-			t.Errorf("round %d: got %v, want %v", i, d.current, round.want)
-		}
 	}
 }
 
@@ -340,7 +324,7 @@ func TestCausesHideTheClientsOfOtherUsers(t *testing.T) {
 	} {
 		cause := Cause{Culprit: Culprit{Kind: HeavyLists, Client: batchJob}}
 		top := Top{Latency: &Latency{Causes: []Cause{cause}}}
-		top.restrict(nil, auth.Identity{User: user})
+		top.Restrict(nil, auth.Identity{User: user})
 		if got := summaries(top.Latency.Causes); got != want {
 			t.Errorf("%s sees %q, want %q", user, got, want)
 		}

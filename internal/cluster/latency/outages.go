@@ -1,18 +1,18 @@
-package monitor
+package latency
 
 import (
 	"slices"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/member/traffic"
+	"github.com/kvorum/kvorum/internal/cluster/traffic"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 // This file finds the causes that stop requests for a while. A client that waits sends few further
 // requests, so such an outage hardly shows in a mean. It is found by the longest wait instead.
 
-// detectionTime is how long requests can wait for a silent leader before an election begins.
-const detectionTime = 2 * time.Second
+// DetectionTime is how long requests can wait for a silent leader before an election begins.
+const DetectionTime = 2 * time.Second
 
 // addOutages adds the elections and the pauses that requests have waited for.
 func (in interval) addOutages(found *findings, served []servedBy) {
@@ -51,16 +51,16 @@ func (in interval) span() traffic.Span {
 	return traffic.SpanOf(start, start.Add(traffic.Interval))
 }
 
-// pause is a time for which a process did not run. It can have begun up to a rateInterval earlier.
-type pause struct{ traffic.Span }
+// Pause is a time for which a process did not run. It can have begun up to a rateInterval earlier.
+type Pause struct{ traffic.Span }
 
 // common returns the milliseconds of a span that are in the pause.
-func (p pause) common(s traffic.Span) float64 {
+func (p Pause) common(s traffic.Span) float64 {
 	return float64(max(min(p.To, s.To)-max(p.From, s.From), 0))
 }
 
 // pauseDuring returns the duration of a member's longest pause that overlaps a span, or 0.
-func (m *memberTimes) pauseDuring(s traffic.Span) (took float64) {
+func (m *MemberTimes) pauseDuring(s traffic.Span) (took float64) {
 	for _, p := range m.pauses {
 		if p.Overlaps(s) {
 			took = max(took, p.Millis())
@@ -70,7 +70,7 @@ func (m *memberTimes) pauseDuring(s traffic.Span) (took float64) {
 }
 
 // hasClients reports whether a member has served requests in an interval that overlaps a span.
-func (m *memberTimes) hasClients(s traffic.Span) bool {
+func (m *MemberTimes) hasClients(s traffic.Span) bool {
 	return slices.ContainsFunc(m.timings, func(t traffic.Timings) bool {
 		return t.Kinds != [traffic.Kinds]traffic.Timing{} &&
 			interval{start: t.Start.Unix()}.span().Overlaps(s)

@@ -14,7 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/cluster/health"
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/space"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
@@ -93,7 +93,7 @@ func (m fullMember) fill(prefix string, keys, sizeBytes int) {
 }
 
 func (m fullMember) deletePrefix(prefix string) (revision int64) {
-	key, end := mvcc.PrefixRange(prefix)
+	key, end := keyspace.PrefixRange(prefix)
 	resp, err := m.Keys.DeleteRange(m.t.Context(), &pb.DeleteRangeRequest{Key: key, RangeEnd: end})
 	membertest.MustSucceed(m.t)(resp, err)
 	return resp.Header.Revision
@@ -129,7 +129,7 @@ func TestCheckUndoPredictsTheCompaction(t *testing.T) {
 	m := openFullMember(t)
 	check := func(prefix string, want bool) {
 		t.Helper()
-		key, end := mvcc.PrefixRange(prefix)
+		key, end := keyspace.PrefixRange(prefix)
 		resp, err := m.Keys.CheckUndo(t.Context(),
 			&keyspb.UndoCheckRequest{Key: key, RangeEnd: end})
 		if err != nil || resp.CompactedSoon != want {

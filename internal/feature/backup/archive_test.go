@@ -21,7 +21,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -567,7 +567,7 @@ func TestRestoredClusterContinues(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	if got := s.Store.Revision(); got != 3+restore.RevisionBump {
+	if got := s.Store.Revision(); got != 3+restoreplan.RevisionBump {
 		t.Errorf("starts at revision %d", got)
 	}
 	if _, err := s.Store.HashAt(t.Context(), 3, mvcc.HashRetained); err == nil {
@@ -576,7 +576,7 @@ func TestRestoredClusterContinues(t *testing.T) {
 	s.MustPut(t, "b", "1")
 	got, err := s.Keys.Range(t.Context(), &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("c")})
 	if err != nil || len(got.Kvs) != 2 || string(got.Kvs[0].Value) != "2" ||
-		got.Kvs[0].ModRevision != 3 || got.Kvs[1].ModRevision != 4+restore.RevisionBump {
+		got.Kvs[0].ModRevision != 3 || got.Kvs[1].ModRevision != 4+restoreplan.RevisionBump {
 		t.Errorf("%v, %v", got, err)
 	}
 }

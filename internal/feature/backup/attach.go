@@ -15,7 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member/supervisor"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/historyindex"
-	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/core"
@@ -52,7 +52,7 @@ func Attach(a *member.Assembly) *Archiver {
 func newArchiver(a *member.Assembly, home, scratch string) *Archiver {
 	c, limits := a.Config, a.Config.MemoryLimits()
 	to := *c.Archive
-	to.LabelJump = restore.RevisionBump
+	to.LabelJump = restoreplan.RevisionBump
 	to.Succeeds = func(newest archive.Mark) bool { return mayContinue(a, newest) }
 	if c.SharesMachine { // the root checks the location, and its members agree on the retention
 		home = ""
@@ -156,5 +156,5 @@ func mayContinue(a *member.Assembly, newest archive.Mark) bool {
 		return !empty
 	}
 	// This member joined later. Detect a restore by its revision bump.
-	return a.Local.Revision() > int64(newest.Label)+restore.RevisionBump/2
+	return a.Local.Revision() > int64(newest.Label)+restoreplan.RevisionBump/2
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/clusterlist"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/wait"
@@ -24,7 +25,7 @@ import (
 const (
 	// drainedRecord is the ID of the catalog's record that holds the drainList, and
 	// machinesRecord holds machineRecords. Records with higher IDs are entries.
-	drainedRecord, machinesRecord = 0, 1
+	drainedRecord, machinesRecord = 0, clusterlist.LastReservedRecord
 	// catalogInterval is the delay before work on the catalog is repeated.
 	catalogInterval = time.Second
 )

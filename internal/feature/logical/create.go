@@ -15,7 +15,7 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/raft/voting"
-	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
@@ -39,7 +39,7 @@ type creation struct {
 	draft *Entry
 	shown rateLimit
 	// plan is that of the restore, if there is one.
-	plan restore.Plan
+	plan restoreplan.Plan
 	// restoredBytes is the size of the database that has been restored from an archive, or 0.
 	restoredBytes int64
 	// warnings are those of the last placement.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/storage/clusterlist"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -42,10 +43,10 @@ const (
 type phase string
 
 const (
-	creating phase = "creating"
-	active   phase = "active"
-	deleted  phase = "deleted"
-	purged   phase = "purged"
+	creating phase = clusterlist.CreatingPhase
+	active   phase = clusterlist.ActivePhase
+	deleted  phase = clusterlist.DeletedPhase
+	purged   phase = clusterlist.PurgedPhase
 )
 
 // Entry describes a logical cluster. It is stored as JSON, in the catalog and on each machine. An
@@ -135,10 +136,7 @@ type Entry struct {
 	Voters []group.MemberID `json:"voters,omitempty"`
 }
 
-var (
-	validName       = textutil.Regexp(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
-	validServerName = textutil.Regexp(`^([a-z0-9_-]+\.)*[a-z0-9_-]*[a-z][a-z0-9_-]*$`)
-)
+var validServerName = textutil.Regexp(`^([a-z0-9_-]+\.)*[a-z0-9_-]*[a-z][a-z0-9_-]*$`)
 
 func decodeEntry(data []byte) (*Entry, error) {
 	e := new(Entry)
@@ -150,7 +148,7 @@ func decodeEntry(data []byte) (*Entry, error) {
 
 // check rejects a stored entry that cannot be acted on.
 func (e *Entry) check() error {
-	if e.ID == 0 || !validName().MatchString(e.Name) ||
+	if e.ID == 0 || !clusterlist.ValidName().MatchString(e.Name) ||
 		!slices.Contains([]phase{creating, active, deleted, purged}, e.Phase) ||
 		e.Phase != purged && len(e.Machines) == 0 {
 		return errors.New("invalid ID, name, phase or machines")
@@ -161,7 +159,7 @@ func (e *Entry) check() error {
 // newEntry validates the settings of a new cluster.
 func newEntry(s *clusterspb.ClusterSettings) (*Entry, error) {
 	switch {
-	case !validName().MatchString(s.GetName()):
+	case !clusterlist.ValidName().MatchString(s.GetName()):
 		return nil, invalid("invalid name %.80q: use at most 63 lowercase letters, digits and "+
 			"dashes, with no dash at the start or the end", s.GetName())
 	case s.Port > maxPort:
@@ -258,7 +256,7 @@ func (e *Entry) matches(name string) bool { return name == e.Name || name == e.h
 func (e *Entry) hexID() string { return strconv.FormatUint(e.ID, 16) }
 
 // dirName names the cluster's directory on each machine and in the archive.
-func (e *Entry) dirName() string { return fmt.Sprintf("%s-%x", e.Name, e.ID) }
+func (e *Entry) dirName() string { return clusterlist.DirName(e.Name, e.ID) }
 
 // in returns a copy of e in another phase.
 func (e *Entry) in(p phase) *Entry {

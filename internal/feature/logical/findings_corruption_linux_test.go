@@ -15,7 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/cluster/health"
-	"github.com/kvorum/kvorum/internal/member/maintenance"
+	"github.com/kvorum/kvorum/internal/cluster/rpcext"
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
@@ -61,7 +61,7 @@ func TestFindingsOfCorruptFiles(t *testing.T) {
 	f.shows(func() {
 		f.expect(clientPort, "k", "v", 2, 1)
 		f.with(clientPort, func(ctx context.Context, c *client.Client) error {
-			_, err := c.Defragment(metadata.AppendToOutgoingContext(ctx, maintenance.RepairKey,
+			_, err := c.Defragment(metadata.AppendToOutgoingContext(ctx, rpcext.RepairKey,
 				fmt.Sprintf("%x", f.nodes[2].ID())))
 			return err
 		})

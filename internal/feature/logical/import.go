@@ -19,6 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -201,7 +202,7 @@ func (c *creation) importSnapshot(ctx context.Context, cfg member.Config, path s
 		Source: file, Revisions: restore.Revisions{Exact: true, Bump: req.BumpRevision},
 		ReviveAccess: req.ReviveRevokedAccess,
 	}
-	var result *restore.Store
+	var result *restoreplan.Store
 	id, err := file.Cluster(ctx)
 	if err == nil {
 		err = c.findLaterAccess(ctx, job, id)
@@ -230,13 +231,13 @@ func (c *creation) importSnapshot(ctx context.Context, cfg member.Config, path s
 // run creates the data directory of the first member.
 func (c *creation) run(
 	ctx context.Context, cfg member.Config, job *restore.Job,
-) (*restore.Store, error) {
+) (*restoreplan.Store, error) {
 	target, err := member.RestoreTarget(cfg)
 	if err != nil {
 		return nil, err
 	}
-	result := &restore.Store{Name: c.draft.Name, Action: restore.Restore}
-	job.Plan, c.plan.Stores = &c.plan, []*restore.Store{result}
+	result := &restoreplan.Store{Name: c.draft.Name, Action: restoreplan.Restore}
+	job.Plan, c.plan.Stores = &c.plan, []*restoreplan.Store{result}
 	c.plan.Losses = []string{"Later writes do not come back."}
 	if old := c.draft.Replaces; old != 0 {
 		c.plan.Losses = append(c.plan.Losses, fmt.Sprintf("The running cluster (%x) is deleted. "+

@@ -21,6 +21,7 @@ import (
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 )
 
 // recoverOn recovers the only logical cluster on a stopped machine, for its root or for another.
@@ -32,7 +33,8 @@ func (f *fleet) recoverOn(i int, forThisRoot bool) {
 	}
 	e := entries[0]
 	f.must(e.Recreate(f.t.Context(), &restore.Job{
-		Plan:   &restore.Plan{Stores: []*restore.Store{{Name: e.Name, Action: restore.Restore}}},
+		Plan: &restoreplan.Plan{Stores: []*restoreplan.Store{{Name: e.Name,
+			Action: restoreplan.Restore}}},
 		Source: restore.Directory{Path: f.memberDirs(i, e.Name)[0]},
 	}, f.config(i).Server, root.Member, filepath.Join(f.dataDir(i), datadir.ClustersDir)))
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/bootstrap"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/lifecycle"
-	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -30,7 +30,7 @@ func (e *Entry) supersedes(table store.MemberTable, revision int64) bool {
 	}
 	// The member has another lineage. A recovery raises the revision by RevisionBump, so a much
 	// higher one comes from a later recovery than the entry's, and the entry is outdated.
-	return revision < e.FirstRevision+restore.RevisionBump/2
+	return revision < e.FirstRevision+restoreplan.RevisionBump/2
 }
 
 // wasRecovered reports whether copies of another history may exist.

@@ -7,12 +7,12 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/lifecycle"
 	"github.com/kvorum/kvorum/internal/raft/history"
-	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
 func TestDecisionOnAnotherLineage(t *testing.T) {
-	const first, later = 1000, 1000 + restore.RevisionBump/2
+	const first, later = 1000, 1000 + restoreplan.RevisionBump/2
 	for name, c := range map[string]struct {
 		entry, member string // the lineage IDs; "lost" has been abandoned
 		configIndex   group.Index

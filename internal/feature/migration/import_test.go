@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/testutil/membertest"
 )
 
@@ -53,7 +54,7 @@ func TestBumpedImportIsServed(t *testing.T) {
 
 func importSnapshot(
 	cfg member.Config, from *migration.SnapshotFile, bump int64,
-) (*restore.Store, error) {
+) (*restoreplan.Store, error) {
 	return membertest.Restore(context.Background(), cfg,
 		&restore.Job{Source: from, Revisions: restore.Revisions{Exact: true, Bump: bump}})
 }

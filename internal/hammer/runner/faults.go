@@ -14,7 +14,7 @@ import (
 	"github.com/kvorum/kvorum/hammer"
 	"github.com/kvorum/kvorum/internal/hammer/checker"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
-	"github.com/kvorum/kvorum/internal/ops/devcluster"
+	"github.com/kvorum/kvorum/internal/ops/updir"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -76,7 +76,7 @@ func (f *faultFlags) plan(seed uint64) (Plan, error) {
 // endpoints of the cluster that receives the faults.
 func (f *Flags) endpoints() []string {
 	if f.faults.kinds != "" && !f.cmd.Flags().Changed("endpoints") {
-		if all := devcluster.Endpoints(f.faults.dir); len(all) > 0 {
+		if all := updir.Endpoints(f.faults.dir); len(all) > 0 {
 			return all
 		}
 	}
@@ -88,7 +88,7 @@ func (f *Flags) endpoints() []string {
 func (f *Flags) isUnnamed() bool {
 	return f.Endpoints == "" && os.Getenv(clientflags.EndpointsEnv) == "" &&
 		os.Getenv(clientflags.EtcdctlEnv) == "" && slices.Equal(f.endpoints(),
-		[]string{clientflags.DefaultEndpoint}) && devcluster.Endpoints(devcluster.DefaultDir) == nil
+		[]string{clientflags.DefaultEndpoint}) && updir.Endpoints(updir.DefaultDir) == nil
 }
 
 // faultTarget returns the cluster that receives the faults.

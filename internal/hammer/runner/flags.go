@@ -12,7 +12,7 @@ import (
 	"github.com/kvorum/kvorum/hammer"
 	"github.com/kvorum/kvorum/internal/hammer/workload"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
-	"github.com/kvorum/kvorum/internal/ops/devcluster"
+	"github.com/kvorum/kvorum/internal/ops/updir"
 	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
@@ -49,7 +49,7 @@ func (f *Flags) Add(cmd *cobra.Command) {
 	f.Flags.Add(cmd)
 	f.addBenchmark(cmd)
 	f.faults.add(cmd.Flags(), ProcessFaults, "the kvorum up cluster in --dir")
-	cmd.Flags().StringVar(&f.faults.dir, "dir", devcluster.DefaultDir,
+	cmd.Flags().StringVar(&f.faults.dir, "dir", updir.DefaultDir,
 		"directory of the kvorum up cluster that --faults acts on")
 	flagcheck.MarkPath(cmd.Flags(), "dir")
 	f.addKeep(cmd.Flags())

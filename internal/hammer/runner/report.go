@@ -8,7 +8,7 @@ import (
 	"os"
 
 	"github.com/kvorum/kvorum/internal/hammer/report"
-	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/osfile"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -46,7 +46,7 @@ func (p reportFile) write(r *Result) error {
 	if err := report.Write(&page, r); err != nil {
 		return fmt.Errorf("failed to write the report: %w", err)
 	}
-	if err := disk.WriteOutput(string(p), page.Bytes(), reportMode); err != nil {
+	if err := osfile.WriteOutput(string(p), page.Bytes(), reportMode); err != nil {
 		return fmt.Errorf("failed to write the report: %w", err)
 	}
 	return nil

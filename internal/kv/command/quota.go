@@ -2,19 +2,12 @@ package command
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"math"
 
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/util/wire"
 )
-
-// MaxQuotaPrefixBytes limits the length of a quota's prefix.
-const MaxQuotaPrefixBytes = 1024
-
-// ErrInvalidQuota is returned, wrapped with the reason, for a malformed QuotaChange.
-var ErrInvalidQuota = errors.New("invalid quota")
 
 // QuotaChange sets the limits of a prefix, where 0 means no limit. If both limits are 0, it deletes
 // the prefix's quota.
@@ -28,15 +21,7 @@ func (q QuotaChange) Deletes() bool { return q.MaxKeys == 0 && q.MaxBytes == 0 }
 
 // Check returns an error if a limit is negative or the prefix is too long.
 func (q QuotaChange) Check() error {
-	switch {
-	case q.MaxKeys < 0 || q.MaxBytes < 0:
-		return fmt.Errorf("%w: a limit is negative: specify a positive number, or 0 for no limit",
-			ErrInvalidQuota)
-	case len(q.Prefix) > MaxQuotaPrefixBytes:
-		return fmt.Errorf("%w: the prefix has %d bytes: specify one of at most %d bytes",
-			ErrInvalidQuota, len(q.Prefix), MaxQuotaPrefixBytes)
-	}
-	return nil
+	return keyspace.CheckQuota(q.Prefix, q.MaxKeys, q.MaxBytes)
 }
 
 func (q QuotaChange) encode() []byte {
@@ -50,7 +35,7 @@ func decodeQuotaChange(b []byte) *QuotaChange {
 	maxKeys, maxBytes := d.Uint(), d.Uint()
 	prefix := d.Rest
 	if d.Rest = nil; !d.Done() || max(maxKeys, maxBytes) > math.MaxInt64 ||
-		len(prefix) > MaxQuotaPrefixBytes {
+		len(prefix) > keyspace.MaxQuotaPrefixBytes {
 		return nil
 	}
 	return &QuotaChange{string(prefix), int64(maxKeys), int64(maxBytes)}
@@ -65,4 +50,4 @@ func (q QuotaChange) describe() string {
 }
 
 // Range returns the keys with the prefix, in the notation of a RangeRequest.
-func (q QuotaChange) Range() (key, end []byte) { return mvcc.PrefixRange(q.Prefix) }
+func (q QuotaChange) Range() (key, end []byte) { return keyspace.PrefixRange(q.Prefix) }

@@ -52,9 +52,6 @@ const (
 // CanScan reports whether State.Scan can serve a range.
 func CanScan(req *pb.RangeRequest) bool { return read.CanScan(req) }
 
-// PrefixRange returns the key and range end that select all keys with a prefix.
-func PrefixRange(prefix string) (key, end []byte) { return read.PrefixRange(prefix) }
-
 // ResponseBytes estimates the memory of a response for a pair of the given size.
 func ResponseBytes(sizeBytes int) int64 { return read.ResponseBytes(sizeBytes) }
 

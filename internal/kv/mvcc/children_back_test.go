@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/read"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 )
 
 // TestChildrenBackwards checks that paging backward and forward from any position yields all
@@ -31,7 +31,7 @@ func TestChildrenBackwards(t *testing.T) {
 				return
 			}
 			if random.IntN(9) == 0 {
-				key, end = read.PrefixRange(string(key))
+				key, end = keyspace.PrefixRange(string(key))
 			}
 			if _, _, err := w.DeleteRange(key, end, false); err != nil {
 				t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/read"
 )
 
@@ -31,7 +32,7 @@ func TestChildrenMatchRange(t *testing.T) {
 				w.Put([]byte(name()), []byte("value"), 0)
 				return
 			}
-			key, end := read.PrefixRange(name())
+			key, end := keyspace.PrefixRange(name())
 			if _, _, err := w.DeleteRange(key, end, false); err != nil {
 				t.Fatal(err)
 			}
@@ -114,7 +115,7 @@ func TestChildrenSkipBudget(t *testing.T) {
 
 // naiveChildren computes a listing from a range read of all keys.
 func naiveChildren(t *testing.T, s *State, b ListRequest) (out []string) {
-	key, end := read.PrefixRange(b.Prefix)
+	key, end := keyspace.PrefixRange(b.Prefix)
 	all, err := s.Range(t.Context(),
 		&pb.RangeRequest{Key: key, RangeEnd: end, Revision: b.Revision})
 	if err != nil {

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
 )
@@ -36,7 +37,7 @@ func (w *Writer) Usage(key, end []byte) (sum Usage) {
 
 // PrefixUsage is like Usage. It is faster for many keys, and slower for a few on disk.
 func (w *Writer) PrefixUsage(prefix string) (sum Usage) {
-	iv := index.IntervalOf(PrefixRange(prefix))
+	iv := index.IntervalOf(keyspace.PrefixRange(prefix))
 	w.fail(w.s.view.ScanLatest(iv, index.ExistingKeys, func(r *index.Scanned) error {
 		sum = sum.Add(Usage{Keys: 1, Bytes: r.SizeBytes() - record.OverheadBytes})
 		return nil

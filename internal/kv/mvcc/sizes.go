@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
 	"github.com/kvorum/kvorum/internal/util/budget"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
@@ -208,7 +209,7 @@ func (sc *sizeScan) selectRows(estimates []*counter) (map[rowID]*SizeRow, error)
 		estimates = estimates[1:]
 		ranks.enter(sc.pathOf(e.name)[:e.depth+1]).estimatedBytes = e.weight
 	}
-	keys := index.IntervalOf(PrefixRange(sc.Prefix))
+	keys := index.IntervalOf(keyspace.PrefixRange(sc.Prefix))
 	err := sc.view.ScanLatest(keys, index.AllKeys, func(e *index.Scanned) error {
 		if e.Dead {
 			return sc.step()

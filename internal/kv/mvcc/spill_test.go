@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/kvorum/kvorum/internal/kv/keyrun"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/record"
 	"github.com/kvorum/kvorum/internal/testutil/testrun"
@@ -60,7 +61,8 @@ func mutate(t *testing.T, s *State, seed uint64) (seen []string) {
 			see(w.Get(key))
 			see(w.Exists(key), w.Lease(key), w.Usage(key, awkwardKey(r)))
 			prefix := string(key[:len(key)/2])
-			if got, want := w.PrefixUsage(prefix), w.Usage(PrefixRange(prefix)); got != want {
+			if got, want := w.PrefixUsage(prefix),
+				w.Usage(keyspace.PrefixRange(prefix)); got != want {
 				t.Fatalf("prefix %q has the usage %+v, want %+v", prefix, got, want)
 			}
 			switch n := r.IntN(100); {
@@ -275,7 +277,7 @@ func TestLongVisitBypassesTheBlockCache(t *testing.T) {
 	usageWithCache := func(cacheBytes int64) (usage Usage, uses int64) {
 		db.SetCacheBytes(cacheBytes)
 		before := cacheUses(db)
-		write(t, s, func(w *Writer) { usage = w.Usage(PrefixRange("key/")) })
+		write(t, s, func(w *Writer) { usage = w.Usage(keyspace.PrefixRange("key/")) })
 		return usage, cacheUses(db) - before
 	}
 	want, allUses := usageWithCache(1 << 30)
@@ -298,7 +300,7 @@ func TestPrefixUsageSkipsDeletedKeys(t *testing.T) {
 			before := cacheUses(db)
 			got := w.PrefixUsage("key/")
 			uses = cacheUses(db) - before
-			if want := w.Usage(PrefixRange("key/")); got != want {
+			if want := w.Usage(keyspace.PrefixRange("key/")); got != want {
 				t.Errorf("got %+v, want %+v", got, want)
 			}
 		})

@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/replica/group"
@@ -121,7 +122,7 @@ func TestQuotaLimits(t *testing.T) {
 	mustApply(t, s, append(reqs, setQuota("0", 2, 0))...)
 	for want, req := range map[error]*pb.InternalRaftRequest{
 		ErrTooManyQuotas:  setQuota("a", 1, 0),
-		ErrInvalidRequest: setQuota(strings.Repeat("a", command.MaxQuotaPrefixBytes+1), 1, 0),
+		ErrInvalidRequest: setQuota(strings.Repeat("a", keyspace.MaxQuotaPrefixBytes+1), 1, 0),
 	} {
 		if err := apply(t, s, req)[0].Err; !errors.Is(err, want) {
 			t.Errorf("got %v, want %v", err, want)

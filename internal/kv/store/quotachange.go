@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/level"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
@@ -16,7 +17,7 @@ import (
 
 // Errors for rejected changes of quotas. etcd has no equivalents.
 var (
-	ErrInvalidQuota  = command.ErrInvalidQuota
+	ErrInvalidQuota  = keyspace.ErrInvalidQuota
 	ErrQuotaNotFound = errors.New("this prefix has no quota")
 	ErrTooManyQuotas = fmt.Errorf("the cluster already has the maximum of %d quotas", MaxQuotas)
 	// ErrFeatureLevel is returned for a request that requires a higher feature level.

@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 )
 
@@ -146,7 +147,7 @@ func (a *applier) checkRow(row *quotaRow, deletes []*pb.DeleteRangeRequest) erro
 	row.RejectedGrowth = growth
 	a.quotas.markDirty(row) // so that both are published
 	// The details would reveal the usage of keys that the caller may not read.
-	key, end := mvcc.PrefixRange(row.Prefix)
+	key, end := keyspace.PrefixRange(row.Prefix)
 	mayReadPrefix := a.auth.State().ReadKeys(a.caller, key, end) == nil
 	if !mayReadPrefix {
 		return ErrQuotaExceeded
@@ -173,7 +174,7 @@ func (a *applier) freedBy(deletes []*pb.DeleteRangeRequest, prefix string) (free
 	slices.SortFunc(deletes, func(x, y *pb.DeleteRangeRequest) int {
 		return bytes.Compare(x.Key, y.Key)
 	})
-	next, prefixEnd := mvcc.PrefixRange(prefix) // keys before next are not counted
+	next, prefixEnd := keyspace.PrefixRange(prefix) // keys before next are not counted
 	for _, d := range deletes {
 		end := d.RangeEnd
 		if len(end) == 0 { // a single key

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/assert"
 	"github.com/kvorum/kvorum/internal/util/pebbledb"
@@ -71,7 +71,7 @@ func decodeQuota(key, value []byte) (Quota, error) {
 		q.initialBytes = int64(d.Uint())
 	}
 	isNegative := min(q.ID, q.MaxKeys, q.MaxBytes, q.Keys, q.Bytes, q.initialBytes) < 0
-	if !d.Done() || isNegative || len(q.Prefix) > command.MaxQuotaPrefixBytes {
+	if !d.Done() || isNegative || len(q.Prefix) > keyspace.MaxQuotaPrefixBytes {
 		return Quota{}, fmt.Errorf("%w: invalid record %.80q", ErrDamaged, key)
 	}
 	return q, nil
@@ -201,7 +201,7 @@ func (t *quotaTable) assertUsage(w *mvcc.Writer) {
 		if row.Keys > maxRecountedKeys {
 			continue
 		}
-		counted := w.Usage(mvcc.PrefixRange(row.Prefix))
+		counted := w.Usage(keyspace.PrefixRange(row.Prefix))
 		if w.Err() != nil {
 			return // a failed read leaves the count incomplete, and fails the batch
 		}

@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/util/budget"
 )
@@ -33,7 +34,7 @@ func TestStreamsAreChargedForTheirValues(t *testing.T) {
 	memory := budget.New(12 << 20)
 	ctx := budget.NewContext(t.Context(), memory.NewReservation(1))
 	for prefix, isLarge := range map[string]bool{"large/": true, "shrunk/": true, "small/": false} {
-		key, end := mvcc.PrefixRange(prefix)
+		key, end := keyspace.PrefixRange(prefix)
 		req := &pb.RangeRequest{Key: key, RangeEnd: end, Revision: before}
 		err := s.RangeStream(ctx, req, func(*pb.RangeStreamResponse) error {
 			if held := memory.Used(); (isLarge && held < 2*valueBytes) ||

@@ -275,9 +275,6 @@ func (a *Accounts) UserChangePassword(
 	return resp, err
 }
 
-// RequirePasswordKey is the gRPC metadata with which a client requests RequirePassword.
-const RequirePasswordKey = "kvorum-require-password"
-
 type requirePasswordKey struct{}
 
 // RequirePassword makes UserChangePassword return auth.ErrNoPasswordUser for a user who was added

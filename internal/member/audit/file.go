@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
+	"github.com/kvorum/kvorum/internal/util/osfile"
 )
 
 // stream is an output without rotation, such as standard output.
@@ -49,7 +50,7 @@ func (f *file) open() (err error) {
 	}
 	// Syncing the file persists neither its new name nor a rotation. The directory may be
 	// unreadable, which is no reason to lose records.
-	if path, named := disk.FollowLinks(f.path); named && f.info.Mode().IsRegular() {
+	if path, named := osfile.FollowLinks(f.path); named && f.info.Mode().IsRegular() {
 		_ = disk.SyncDir(vfs.Default, filepath.Dir(path))
 	}
 	f.torn = false
@@ -123,7 +124,7 @@ func (f *file) follow() (size int64, err error) {
 // descriptor is shared, because nothing would read a file next to it.
 func Beside(path, suffix string) string {
 	info, err := os.Stat(path)
-	if _, named := disk.FollowLinks(path); !named || err == nil && !info.Mode().IsRegular() {
+	if _, named := osfile.FollowLinks(path); !named || err == nil && !info.Mode().IsRegular() {
 		return path
 	}
 	return path + "." + suffix
@@ -148,7 +149,7 @@ func (f *file) rotateOrGrow(size int64) error {
 // rotate renames the files, which overwrites the oldest. The next write creates a new file. If the
 // path is a link, its target is rotated.
 func (f *file) rotate() error {
-	path, ok := disk.FollowLinks(f.path)
+	path, ok := osfile.FollowLinks(f.path)
 	if !ok {
 		return errDescriptor
 	}

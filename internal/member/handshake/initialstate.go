@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/raft/history"
+	"github.com/kvorum/kvorum/internal/raft/historyfile"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/textutil"
@@ -164,7 +164,7 @@ func (h *Handshaker) loadRestoredState(dir *datadir.Dir, have *datadir.Identity)
 		}
 	}
 	if began, ok := parseInitialState(have.InitialState); ok {
-		saved, _ := history.Read(h.FS, dir.LogPath()) // there is none before the cutover
+		saved, _ := historyfile.Read(h.FS, dir.LogPath()) // there is none before the cutover
 		began.running, h.restored = saved.Last().Term > firstTerm, &began
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/member/access"
 )
@@ -64,7 +65,7 @@ func (s *Service) browse(
 	}
 	req := &pb.RangeRequest{Key: []byte(key)}
 	if prefix {
-		req.Key, req.RangeEnd = mvcc.PrefixRange(key)
+		req.Key, req.RangeEnd = keyspace.PrefixRange(key)
 	}
 	var allowed access.Access
 	err := s.Auth.Audit.AllowRead(ctx, "Browse", req.Key, req.RangeEnd, func() (err error) {

@@ -11,7 +11,7 @@ import (
 	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/request"
 )
@@ -63,7 +63,7 @@ func (s *Service) QuotaList(
 		}
 		readable := quotas[:0]
 		for _, q := range quotas {
-			key, end := mvcc.PrefixRange(q.Prefix)
+			key, end := keyspace.PrefixRange(q.Prefix)
 			switch err := table.ReadKeys(who, key, end); {
 			case err == nil:
 				readable = append(readable, q)

@@ -8,9 +8,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/client/keyspb"
+	"github.com/kvorum/kvorum/internal/cluster/traffic"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/member/request"
-	"github.com/kvorum/kvorum/internal/member/traffic"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
@@ -29,7 +30,7 @@ func (s *Service) Sizes(
 	// The scan passes the history of all keys, even for a small prefix. With a revision, it is not
 	// admitted as a small read.
 	read := &pb.RangeRequest{CountOnly: true, Revision: s.Store.Revision()}
-	read.Key, read.RangeEnd = mvcc.PrefixRange(string(req.Prefix))
+	read.Key, read.RangeEnd = keyspace.PrefixRange(string(req.Prefix))
 	var yielder wait.Yielder
 	err = s.Requests.Meter(ctx, read, func(metered request.Sender) (err error) {
 		resp, err = s.scanSizes(ctx, req, func(visited int64) {

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/kvorum/kvorum/internal/cluster/rpcext"
 	"github.com/kvorum/kvorum/internal/member/peerrpc"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -22,16 +23,7 @@ import (
 // goes through the root. The member that serves the request fetches each snapshot from a machine
 // that hosts the cluster.
 
-const (
-	// SnapshotClusterKey is the gRPC metadata that makes the root's Snapshot RPC return a logical
-	// cluster. Its value is the ID in hexadecimal. etcd ignores it, so the client must
-	// check the cluster ID in the header of the first response.
-	SnapshotClusterKey = "kvorum-cluster"
-	// SnapshotStaleKey is the metadata that accepts a copy which no quorum has confirmed.
-	SnapshotStaleKey = "kvorum-stale"
-
-	backupService = "kvorum.server.v1.Backup"
-)
+const backupService = "kvorum.server.v1.Backup"
 
 // hostedRequest requests the snapshot of a logical cluster from a machine.
 type hostedRequest struct {
@@ -51,7 +43,7 @@ func (s *Snapshots) logicalSnapshot(ctx context.Context, id string, send snapsho
 	}
 	req := hostedRequest{
 		Cluster: cluster, Authenticated: s.Auth.IsAdmin(ctx),
-		Stale: len(metadata.ValueFromIncomingContext(ctx, SnapshotStaleKey)) > 0,
+		Stale: len(metadata.ValueFromIncomingContext(ctx, rpcext.SnapshotStaleKey)) > 0,
 	}
 	begun := false
 	relay := func(piece *pb.SnapshotResponse) error {

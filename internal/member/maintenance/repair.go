@@ -17,14 +17,6 @@ import (
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// RepairKey is the gRPC metadata that makes the Defragment RPC repair the database of a member. Its
-// value is that member's ID in hexadecimal. Any member serves the request, because one whose
-// database has failed cannot authenticate a client.
-//
-// The header of the response has the member's ID if it was repaired, and 0 if it needed no repair.
-// etcd ignores the metadata, and defragments instead.
-const RepairKey = "kvorum-repair"
-
 const repairMethod = "Repair"
 
 // repairMember serves a request with RepairKey.

@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/kvorum/kvorum/internal/cluster/rpcext"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/integrity"
@@ -77,7 +78,7 @@ func (s *Service) Alarm(ctx context.Context, req *pb.AlarmRequest) (*pb.AlarmRes
 func (s *Service) Defragment(
 	ctx context.Context, _ *pb.DefragmentRequest,
 ) (_ *pb.DefragmentResponse, err error) {
-	if id := metadata.ValueFromIncomingContext(ctx, RepairKey); len(id) > 0 {
+	if id := metadata.ValueFromIncomingContext(ctx, rpcext.RepairKey); len(id) > 0 {
 		return s.repairMember(ctx, id[0])
 	}
 	end, err := s.Auth.BeginAdmin(ctx, "Defragment")

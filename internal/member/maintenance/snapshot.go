@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/kvorum/kvorum/internal/cluster/rpcext"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/admission"
@@ -52,7 +53,7 @@ func (s *Snapshots) Snapshot(
 	ctx context.Context, send func(*pb.SnapshotResponse) error,
 ) (err error) {
 	var arguments []any
-	logical := metadata.ValueFromIncomingContext(ctx, SnapshotClusterKey)
+	logical := metadata.ValueFromIncomingContext(ctx, rpcext.SnapshotClusterKey)
 	if len(logical) > 0 {
 		arguments = []any{"cluster", logical[0]}
 	}
@@ -92,7 +93,7 @@ func (s *Snapshots) ownSnapshot(ctx context.Context, send snapshotSender) error 
 	defer memory.End()
 	unconfirmed := s.Local.Status().Unconfirmed // first, because the number only falls
 	marked := func(piece *pb.SnapshotResponse) error {
-		setUnconfirmed(piece, unconfirmed)
+		rpcext.SetUnconfirmed(piece, unconfirmed)
 		return send(piece)
 	}
 	view, err := s.Store.Export()

@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/cluster/latency"
 )
 
 func TestPauseIsNotASlowSync(t *testing.T) {
@@ -27,7 +29,7 @@ func TestPauseIsNotASlowSync(t *testing.T) {
 		time.Sleep(rateInterval * 6 / 10)
 		tick(rateInterval * 18 / 10) // the ticker has skipped a tick, and the next is a little late
 		time.Sleep(rateInterval * 6 / 10)
-		if h.unsampled != (pause{}) {
+		if h.unsampled != (latency.Pause{}) {
 			t.Errorf("got the pause %+v of a running process", h.unsampled)
 		}
 		h.setIdle(true)

@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/member/access"
@@ -155,7 +156,7 @@ func (d *dryRun) checkPrefixQuotas(ctx context.Context) (shortage error) {
 		}
 		shortage = fmt.Errorf("prefix %q is limited to %d %s, and would have %d", q.Prefix,
 			exceeded.Limit, exceeded.Unit, exceeded.Needed)
-		mayRead := access.MayRead(mvcc.PrefixRange(q.Prefix))
+		mayRead := access.MayRead(keyspace.PrefixRange(q.Prefix))
 		if _, err := d.pipeline.auth.AllowCaller(ctx, auth.CallerFrom(ctx), mayRead); err != nil {
 			shortage = store.ErrQuotaExceeded
 		}

@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/internal/cluster/traffic"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
@@ -19,7 +20,6 @@ import (
 	"github.com/kvorum/kvorum/internal/member/snapshotrate"
 	"github.com/kvorum/kvorum/internal/member/space"
 	"github.com/kvorum/kvorum/internal/member/supervisor"
-	"github.com/kvorum/kvorum/internal/member/traffic"
 	"github.com/kvorum/kvorum/replica"
 )
 

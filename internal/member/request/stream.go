@@ -6,7 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kvorum/kvorum/internal/member/traffic"
+	"github.com/kvorum/kvorum/internal/cluster/traffic"
 )
 
 // Stream reads a valid range in ascending key order, and passes it to send in chunks.

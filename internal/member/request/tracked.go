@@ -9,11 +9,11 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/internal/cluster/traffic"
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/member/admission"
 	"github.com/kvorum/kvorum/internal/member/audit"
 	"github.com/kvorum/kvorum/internal/member/snapshotrate"
-	"github.com/kvorum/kvorum/internal/member/traffic"
 )
 
 // operation is a Pending that does nothing until start is called.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/kvorum/kvorum/internal/node"
-	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/osfile"
 )
 
 // Embedded converts the flags of a member that runs inside another program. It reads no environment
@@ -30,7 +30,7 @@ func Embedded(dataDir string, arguments []string) (*node.Config, []Notice, error
 			"specify a file", a.Path)
 	}
 	if a := cfg.Server.Audit; a != nil {
-		a.Path = disk.Resolve(a.Path) // each rotation opens it again
+		a.Path = osfile.Resolve(a.Path) // each rotation opens it again
 	}
 	cfg.Clients, cfg.Peers, cfg.HTTP.Embedded = nil, nil, true
 	cfg.Server.PeerURLsInferred = false

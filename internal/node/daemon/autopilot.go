@@ -15,7 +15,7 @@ import (
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/member/handshake"
 	"github.com/kvorum/kvorum/internal/node"
-	"github.com/kvorum/kvorum/internal/ops/devcluster/agent"
+	"github.com/kvorum/kvorum/internal/node/agent"
 	"github.com/kvorum/kvorum/internal/util/logqueue"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )

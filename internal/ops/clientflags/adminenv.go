@@ -6,7 +6,7 @@ import (
 	"path"
 	"slices"
 
-	"github.com/kvorum/kvorum/internal/ops/devcluster"
+	"github.com/kvorum/kvorum/internal/ops/updir"
 	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -29,10 +29,10 @@ func InitDir() string {
 // from any other source keep that precedence, because scripts may rely on it.
 func (f *Flags) checkUnambiguous() error {
 	dir := os.Getenv(AdminDirEnv)
-	if dir == "" || f.Endpoints != "" || !devcluster.IsRunning(devcluster.DefaultDir) {
+	if dir == "" || f.Endpoints != "" || !updir.IsRunning(updir.DefaultDir) {
 		return nil
 	}
-	variable, endpoints := OtherCluster(devcluster.DefaultDir)
+	variable, endpoints := OtherCluster(updir.DefaultDir)
 	if variable == "" {
 		return nil
 	}
@@ -48,7 +48,7 @@ func OtherCluster(dir string) (variable, endpoints string) {
 	if os.Getenv(variable) == "" {
 		variable = EtcdctlEnv
 	}
-	local := devcluster.Endpoints(dir)
+	local := updir.Endpoints(dir)
 	for _, endpoint := range netutil.SplitAddress(os.Getenv(variable)) {
 		host, port, _ := net.SplitHostPort(path.Base(endpoint))
 		if host == "localhost" {

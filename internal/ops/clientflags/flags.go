@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvorum/kvorum/client"
-	"github.com/kvorum/kvorum/internal/ops/devcluster"
+	"github.com/kvorum/kvorum/internal/ops/updir"
 	"github.com/kvorum/kvorum/internal/util/flagcheck"
 	"github.com/kvorum/kvorum/internal/util/netutil"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
@@ -46,7 +46,7 @@ func (f *Flags) Add(cmd *cobra.Command) {
 	f.cmd = cmd
 	cmd.Flags().StringVar(&f.Endpoints, "endpoints", "",
 		"comma-separated client addresses of the members (default: "+EndpointsEnv+
-			" or "+EtcdctlEnv+", then the \"kvorum up\" cluster in ./"+devcluster.DefaultDir+
+			" or "+EtcdctlEnv+", then the \"kvorum up\" cluster in ./"+updir.DefaultDir+
 			", then "+DefaultEndpoint+")")
 	cmd.Flags().DurationVar(&f.Timeout, "timeout", DefaultTimeout,
 		"request timeout (env KVORUM_TIMEOUT or ETCDCTL_COMMAND_TIMEOUT)")
@@ -218,7 +218,7 @@ func (f *Flags) List() []string {
 			return netutil.SplitAddress(text)
 		}
 	}
-	if urls := devcluster.Endpoints(devcluster.DefaultDir); urls != nil {
+	if urls := updir.Endpoints(updir.DefaultDir); urls != nil {
 		return urls
 	}
 	return []string{DefaultEndpoint}

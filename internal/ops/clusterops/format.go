@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/cluster/health"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -107,7 +108,8 @@ func Details(c *clusterspb.LogicalCluster) []string {
 		add("problem", textutil.OneLine(problem))
 	}
 	for _, f := range health.Attached(c).Findings {
-		add(string(f.Severity)+" "+string(f.Code), textutil.OneLine(f.Message)+"; "+f.Remedy)
+		add(string(f.Severity)+" "+string(f.Code),
+			textutil.OneLine(f.Message)+"; "+progname.AdaptRemedy(f.Remedy))
 	}
 	return lines
 }
@@ -186,5 +188,6 @@ func Summary(stores []health.Store) string {
 	if len(parts) == 0 {
 		return ""
 	}
-	return "logical clusters: " + strings.Join(parts, ", ") + "; see \"kvorum cluster list\""
+	return "logical clusters: " + strings.Join(parts,
+		", ") + progname.Adapt("; see \"kvorum cluster list\"")
 }

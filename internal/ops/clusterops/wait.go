@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/internal/cluster/health"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -46,7 +47,7 @@ func (w Waiter) Move(
 	err := w.poll(ctx, id(c.Id), func(resp *clusterspb.ClusterListResponse) (string, error) {
 		c = resp.Clusters[0]
 		if isDeleted(c) || !slices.Equal(c.Machines, want) {
-			return "", errors.New("another command has moved or deleted the cluster: see " +
+			return "", progname.Errorf("another command has moved or deleted the cluster: see " +
 				"\"kvorum cluster list --deleted\"")
 		}
 		if settled(c) {
@@ -95,7 +96,7 @@ func canMove(c *clusterspb.LogicalCluster) bool {
 
 func noLeader(c *clusterspb.LogicalCluster) error {
 	return usage.Unavailable(
-		fmt.Errorf("logical cluster %s has no leader: check \"kvorum cluster status %[1]s\", "+
+		progname.Errorf("logical cluster %s has no leader: check \"kvorum cluster status %[1]s\", "+
 			"and start its machines (%s) or, if their data is lost, run \"kvorum recover --all\"",
 			c.Settings.Name, strings.Join(c.Machines, ", ")))
 }
@@ -176,7 +177,7 @@ func (w Waiter) Drain(ctx context.Context, machine string) error {
 	for _, c := range last {
 		if err == nil && isDeleted(c) &&
 			(c.Evacuating || slices.Contains(c.Machines, machine)) {
-			fmt.Fprintf(w.Out, "warning: the data of deleted logical cluster %s has not been "+
+			progname.Fprintf(w.Out, "warning: the data of deleted logical cluster %s has not been "+
 				"moved yet: see \"kvorum cluster status %s\"\n", c.Settings.Name, id(c.Id))
 		}
 	}
@@ -212,7 +213,7 @@ func (w Waiter) poll(
 		}
 		if !backoff.Wait(ctx) {
 			return usage.Unavailable(
-				errors.New("interrupted; the change continues in the background: see " +
+				progname.Errorf("interrupted; the change continues in the background: see " +
 					"\"kvorum cluster list\""))
 		}
 	}

@@ -198,7 +198,7 @@ func (c *Cluster) nameLocked(word string) string {
 		return name
 	}
 	for _, n := range c.layout.Load().Nodes {
-		if !n.Removed && n.peerURL() == word {
+		if !n.Removed && n.PeerURL() == word {
 			return n.Name
 		}
 	}

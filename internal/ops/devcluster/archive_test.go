@@ -6,13 +6,15 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kvorum/kvorum/internal/ops/updir"
 )
 
 // TestArchiveIsRemembered checks that all members share one archive, and that its absolute location
 // is kept across runs until it is changed or cleared.
 func TestArchiveIsRemembered(t *testing.T) {
 	t.Chdir(t.TempDir())
-	dir := DefaultDir
+	dir := updir.DefaultDir
 	if err := prepareDir(dir); err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +55,7 @@ func TestArchiveIsRemembered(t *testing.T) {
 	if err := l.setArchive(dir, Archive{}); err != nil {
 		t.Fatal(err)
 	}
-	if text, err := os.ReadFile(filepath.Join(dir, layoutFile)); err != nil ||
+	if text, err := os.ReadFile(filepath.Join(dir, updir.LayoutFile)); err != nil ||
 		strings.Contains(string(text), "archive") {
 		t.Errorf("%s, %v", text, err)
 	}

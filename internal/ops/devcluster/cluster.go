@@ -22,6 +22,7 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
+	"github.com/kvorum/kvorum/internal/ops/updir"
 	"github.com/kvorum/kvorum/internal/raft/voting"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -103,7 +104,7 @@ func Open(cfg Config) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, missing := os.Stat(filepath.Join(cfg.Dir, layoutFile))
+	_, missing := os.Stat(filepath.Join(cfg.Dir, updir.LayoutFile))
 	if cfg, err = cfg.withWitness(diskerr.IsAbsent(missing)); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
@@ -202,7 +203,7 @@ func (c *Cluster) Start(ctx context.Context) error {
 		return err
 	}
 	c.control = control
-	for _, i := range c.layout.Load().present() {
+	for _, i := range c.layout.Load().Present() {
 		if err := c.start(i, launch{}); err != nil {
 			return err
 		}
@@ -239,7 +240,7 @@ func (c *Cluster) States() []NodeState {
 		}
 		out = append(out, NodeState{
 			Name: n.Name, State: string(c.members[i].State()), PID: c.members[i].PID(),
-			Client: n.clientURL(), Peer: n.peerURL(), Links: Faults(c.linksFrom(n.Name)),
+			Client: n.ClientURL(), Peer: n.PeerURL(), Links: Faults(c.linksFrom(n.Name)),
 		})
 	}
 	return out
@@ -349,7 +350,7 @@ func (c *Cluster) stopAll() {
 // is running.
 func (c *Cluster) waitForQuorum(ctx context.Context) error {
 	var failed error
-	for _, i := range c.layout.Load().present() {
+	for _, i := range c.layout.Load().Present() {
 		failed = errors.Join(failed, c.waitReady(ctx, i))
 	}
 	if failed == nil || ctx.Err() != nil || c.running() < c.layout.Load().quorum() {
@@ -389,7 +390,7 @@ func (c *Cluster) waitReady(ctx context.Context, i int) error {
 		case <-ctx.Done():
 			return fmt.Errorf("%s is not ready yet: %w", m.Name, err)
 		case <-late.C:
-			if !isStarting(ctx, c.layout.Load().Nodes[i].clientURL()) {
+			if !isStarting(ctx, c.layout.Load().Nodes[i].ClientURL()) {
 				return fmt.Errorf("%s is not ready yet: %w", m.Name, err)
 			}
 			late.Reset(readyTimeout)
@@ -451,10 +452,10 @@ func serveArgs(l *layout, dir string, i int, flags []string) []string {
 		"serve",
 		"--name=" + n.Name,
 		"--data-dir=" + filepath.Join(dir, n.Name),
-		"--listen-client-urls=" + n.clientURL(),
-		"--advertise-client-urls=" + n.clientURL(),
-		"--listen-peer-urls=" + n.peerURL(),
-		"--initial-advertise-peer-urls=" + n.peerURL(),
+		"--listen-client-urls=" + n.ClientURL(),
+		"--advertise-client-urls=" + n.ClientURL(),
+		"--listen-peer-urls=" + n.PeerURL(),
+		"--initial-advertise-peer-urls=" + n.PeerURL(),
 		"--stop-with-stdin",
 	}, flags...)
 	if l.Autopilot {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/ops/updir"
 )
 
 // startFakeCluster runs a cluster of fake nodes with its control socket.
@@ -53,7 +54,8 @@ func TestActions(t *testing.T) {
 	nodes, out := startFakeCluster(t, dir)
 	for _, step := range []struct{ action, node, want, err string }{
 		{"start", "all", "node1 running, node2 running", ""},
-		{"start", "node1", "node1 running, node2 running", "start node1: the node is already running"},
+		{"start", "node1", "node1 running, node2 running",
+			"start node1: the node is already running"},
 		{"kill", "node2", "node1 running, node2 stopped", ""},
 		{
 			"kill", "2", "node1 running, node2 stopped",
@@ -62,7 +64,8 @@ func TestActions(t *testing.T) {
 		{"restart", "node2", "node1 running, node2 running", ""},
 		{"restart", "node2", "node1 running, node2 running", ""},
 		{"pause", "node1", "node1 paused, node2 running", ""},
-		{"pause", "node1", "node1 paused, node2 running", "pause node1: the node is already paused"},
+		{"pause", "node1", "node1 paused, node2 running",
+			"pause node1: the node is already paused"},
 		{"resume", "node1", "node1 running, node2 running", ""},
 		{"resume", "node1", "node1 running, node2 running", "resume node1: the node is not paused"},
 		{"pause", "node1", "node1 paused, node2 running", ""},
@@ -141,7 +144,7 @@ func TestReadyFailsWhenTheNodeExits(t *testing.T) {
 func TestControlRejectsMalformedRequests(t *testing.T) {
 	dir := t.TempDir()
 	startFakeCluster(t, dir)
-	address, err := os.ReadFile(filepath.Join(dir, addressFile))
+	address, err := os.ReadFile(filepath.Join(dir, updir.AddressFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -177,7 +180,8 @@ func TestInADeepDirectory(t *testing.T) {
 
 func TestSendAfterShutdown(t *testing.T) {
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, addressFile), []byte(filepath.Join(dir, "up.sock")),
+	if err := os.WriteFile(filepath.Join(dir, updir.AddressFile),
+		[]byte(filepath.Join(dir, "up.sock")),
 		0o600); err != nil {
 		t.Fatal(err)
 	}

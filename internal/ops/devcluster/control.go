@@ -18,6 +18,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
+	"github.com/kvorum/kvorum/internal/ops/updir"
 	"github.com/kvorum/kvorum/internal/util/bounded"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -25,8 +26,6 @@ import (
 
 const (
 	lockFile = "up.lock"
-	// addressFile holds the path of the control socket.
-	addressFile = "up.control"
 	// maxSocketPath is a Unix socket path length that all systems accept (the limit on darwin is
 	// 104 bytes, including the final NUL).
 	maxSocketPath = 100
@@ -35,7 +34,7 @@ const (
 	// controlReadTimeout limits the time to read a request, and controlResponseTimeout the time to
 	// respond.
 	controlReadTimeout     = 5 * time.Second
-	controlResponseTimeout = MaxNodes * (stopTimeout + readyTimeout)
+	controlResponseTimeout = updir.MaxNodes * (stopTimeout + readyTimeout)
 )
 
 // Request is a command for a running kvorum up. It is sent as one JSON object, and the reply is a
@@ -110,10 +109,11 @@ func listenControl(dir string) (*control, error) {
 		cleanup()
 		return nil, fmt.Errorf("failed to open the control socket: %w", err)
 	}
-	if err := os.WriteFile(filepath.Join(dir, addressFile), []byte(path+"\n"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, updir.AddressFile), []byte(path+"\n"),
+		0o600); err != nil {
 		listener.Close()
 		cleanup()
-		return nil, fmt.Errorf("failed to write %s: %w", addressFile, err)
+		return nil, fmt.Errorf("failed to write %s: %w", updir.AddressFile, err)
 	}
 	return &control{dir: dir, listener: listener, cleanup: cleanup}, nil
 }
@@ -150,7 +150,7 @@ func (c *control) runServe(ctx context.Context, nodes *Cluster) {
 func (c *control) close() {
 	_ = c.listener.Close()
 	c.wait.Wait()
-	_ = os.Remove(filepath.Join(c.dir, addressFile))
+	_ = os.Remove(filepath.Join(c.dir, updir.AddressFile))
 	c.cleanup()
 }
 
@@ -243,7 +243,7 @@ func nodeIndexes(nodes *Cluster, req Request) ([]int, error) {
 
 func indexesFor(action string, nodes *Cluster) []int {
 	var indexes []int
-	present := nodes.layout.Load().present()
+	present := nodes.layout.Load().Present()
 	for i, s := range nodes.States() {
 		if i == len(present) {
 			break // the node was added concurrently
@@ -266,25 +266,11 @@ func indexesFor(action string, nodes *Cluster) []int {
 	return indexes
 }
 
-// IsRunning reports whether kvorum up runs in dir.
-func IsRunning(dir string) bool {
-	address, err := bounded.ReadFile(filepath.Join(dir, addressFile), maxFileBytes)
-	if err != nil {
-		return false
-	}
-	conn, err := net.Dial("unix", strings.TrimSpace(string(address)))
-	if err != nil {
-		return false
-	}
-	_ = conn.Close()
-	return true
-}
-
 // Send sends one request to the kvorum up that runs in dir. The response may list nodes even if an
 // error is returned.
 func Send(dir string, req Request) (Response, error) {
 	var resp Response
-	address, err := bounded.ReadFile(filepath.Join(dir, addressFile), maxFileBytes)
+	address, err := bounded.ReadFile(filepath.Join(dir, updir.AddressFile), updir.MaxFileBytes)
 	if err != nil {
 		return resp,
 			fmt.Errorf("kvorum up is not running in %s: start it with \"kvorum up\", or specify "+

@@ -16,35 +16,25 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/bounded"
+	"github.com/kvorum/kvorum/internal/ops/updir"
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
 const (
-	// DefaultDir is the default directory of the cluster, and DefaultNodes its default initial
-	// size.
-	DefaultDir   = "kvorum-data"
+	// DefaultNodes is the default initial size of the cluster.
 	DefaultNodes = 3
-	// MaxNodes is the maximum cluster size. More than nine voters do not make a cluster safer.
-	MaxNodes = 9
-	// maxLifetimeNodes limits the number of nodes in a layout, including removed ones.
-	maxLifetimeNodes = 64
 	// maxPortTries is the number of port pairs that are tried for a node.
 	maxPortTries = 200
 
-	layoutFile   = "up.json"
-	layoutFormat = 1
-	loopback     = "127.0.0.1"
+	loopback = "127.0.0.1"
 )
 
 // layout is the cluster description that kvorum up saves in its directory, so that the cluster
 // restarts with the same names and addresses.
 type layout struct {
-	Format int    `json:"format"`
-	Token  string `json:"token"`
-	Nodes  []node `json:"nodes"`
+	updir.Layout
 	// Archive applies to all members.
 	Archive Archive `json:"archive,omitzero"`
 	// Witness is the location of the witness, LocalWitness, or "" for none.
@@ -55,46 +45,11 @@ type layout struct {
 	KubernetesShares bool `json:"kubernetesShares,omitempty"`
 }
 
-// node is one member. Client and Peer are "host:port".
-type node struct {
-	Name   string `json:"name"`
-	Client string `json:"client"`
-	Peer   string `json:"peer"`
-	// Joined is set if the node was added to a running cluster. Removed is set if it has left the
-	// cluster; its name is not reused.
-	Joined  bool `json:"joined,omitempty"`
-	Removed bool `json:"removed,omitempty"`
-}
-
-func (n node) clientURL() string { return "http://" + n.Client }
-func (n node) peerURL() string   { return "http://" + n.Peer }
-
-func (l *layout) clientURLs() []string {
-	var urls []string
-	for _, n := range l.Nodes {
-		if !n.Removed {
-			urls = append(urls, n.clientURL())
-		}
-	}
-	return urls
-}
-
 // others returns the client URLs of all nodes except node i.
 func (l *layout) others(i int) []string {
-	return slices.DeleteFunc(l.clientURLs(), func(u string) bool {
-		return u == l.Nodes[i].clientURL()
+	return slices.DeleteFunc(l.ClientURLs(), func(u string) bool {
+		return u == l.Nodes[i].ClientURL()
 	})
-}
-
-// present returns the indexes of the nodes that have not been removed.
-func (l *layout) present() []int {
-	var out []int
-	for i, n := range l.Nodes {
-		if !n.Removed {
-			out = append(out, i)
-		}
-	}
-	return out
 }
 
 // initialCluster returns the value of --initial-cluster: the nodes that bootstrapped the cluster,
@@ -103,7 +58,7 @@ func (l *layout) initialCluster() string {
 	var parts []string
 	for _, n := range l.Nodes {
 		if !n.Joined {
-			parts = append(parts, n.Name+"="+n.peerURL())
+			parts = append(parts, n.Name+"="+n.PeerURL())
 		}
 	}
 	return strings.Join(parts, ",")
@@ -111,7 +66,7 @@ func (l *layout) initialCluster() string {
 
 // quorum returns the number of members that must be running. It ignores the witness, which
 // denies its vote to a member that has missed writes.
-func (l *layout) quorum() int { return len(l.present())/2 + 1 }
+func (l *layout) quorum() int { return len(l.Present())/2 + 1 }
 
 // nodePrefix followed by a number forms a node's name.
 const nodePrefix = "node"
@@ -134,55 +89,10 @@ func (l *layout) find(name string) (int, error) {
 		strings.Join(names, ", "))
 }
 
-// Endpoints returns the client URLs of the cluster in dir, or nil if there is no cluster.
-func Endpoints(dir string) []string {
-	l, err := readLayout(dir)
-	if err != nil {
-		return nil
-	}
-	return l.clientURLs()
-}
-
-// maxFileBytes limits the files that describe a local cluster.
-const maxFileBytes = 1 << 20
-
-// readLayout reads the layout of the cluster in dir. The error matches fs.ErrNotExist if there is
-// none.
+// readLayout returns an error that matches fs.ErrNotExist if dir has no cluster.
 func readLayout(dir string) (*layout, error) {
-	path := filepath.Join(dir, layoutFile)
-	data, err := bounded.ReadFile(path, maxFileBytes)
-	if err != nil {
-		return nil, err
-	}
 	l := new(layout)
-	if err := json.Unmarshal(data, l); err != nil {
-		return nil, usage.Errorf("%s is corrupt (%w): restore it, or start another cluster with "+
-			"--dir",
-			path, err)
-	}
-	if l.Format > layoutFormat {
-		return nil, usage.Errorf("%s has format %d, but this binary supports only up to %d: use "+
-			"a newer kvorum",
-			path, l.Format, layoutFormat)
-	}
-	return l, l.validate(path)
-}
-
-func (l *layout) validate(path string) error {
-	bad := l.Format != layoutFormat || l.Token == "" || len(l.present()) == 0 ||
-		len(l.present()) > MaxNodes || len(l.Nodes) > maxLifetimeNodes
-	for _, n := range l.Nodes {
-		for _, address := range []string{n.Client, n.Peer} {
-			if _, _, err := net.SplitHostPort(address); err != nil {
-				bad = true
-			}
-		}
-		bad = bad || n.Name == "" || n.Name != filepath.Base(n.Name)
-	}
-	if bad {
-		return usage.Errorf("%s is corrupt: restore it, or start another cluster with --dir", path)
-	}
-	return nil
+	return l, updir.Read(dir, l)
 }
 
 // write replaces the layout file atomically and durably. The members' data is unusable without it.
@@ -191,7 +101,7 @@ func (l *layout) write(dir string) error {
 	if err != nil {
 		return err
 	}
-	temporary := filepath.Join(dir, layoutFile+".tmp")
+	temporary := filepath.Join(dir, updir.LayoutFile+".tmp")
 	f, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
@@ -200,7 +110,7 @@ func (l *layout) write(dir string) error {
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	return disk.Rename(vfs.Default, temporary, filepath.Join(dir, layoutFile))
+	return disk.Rename(vfs.Default, temporary, filepath.Join(dir, updir.LayoutFile))
 }
 
 // openLayout returns the layout of the cluster in dir, and creates one if there is none. prepareDir
@@ -212,7 +122,7 @@ func openLayout(
 	l, err := readLayout(dir)
 	switch {
 	case err == nil:
-		if have := len(l.present()); nodes != 0 && nodes != have {
+		if have := len(l.Present()); nodes != 0 && nodes != have {
 			return nil,
 				usage.Errorf("the cluster in %s has %d nodes, not %d: omit --nodes, resize the "+
 					"running cluster with \"kvorum up add\" and \"kvorum up remove\", or start "+
@@ -241,7 +151,8 @@ func prepareDir(dir string) error {
 		return usage.Errorf("cannot create directory %s: %w: specify another directory with --dir",
 			dir, err)
 	}
-	if _, err := os.Stat(filepath.Join(dir, layoutFile)); err == nil || diskerr.IsTemporary(err) {
+	if _, err := os.Stat(filepath.Join(dir, updir.LayoutFile)); err == nil ||
+		diskerr.IsTemporary(err) {
 		return err
 	}
 	entries, err := os.ReadDir(dir)
@@ -261,7 +172,9 @@ func prepareDir(dir string) error {
 func newLayout(nodes, basePort int, free func(string) bool) (*layout, error) {
 	token := make([]byte, 8)
 	rand.Read(token) // never fails
-	l := &layout{Format: layoutFormat, Token: "kvorum-up-" + hex.EncodeToString(token)}
+	l := &layout{Layout: updir.Layout{
+		Format: updir.LayoutFormat, Token: "kvorum-up-" + hex.EncodeToString(token),
+	}}
 	l.Autopilot, l.KubernetesShares = true, true
 	taken := make(map[int]bool)
 	for i := range nodes {
@@ -269,7 +182,7 @@ func newLayout(nodes, basePort int, free func(string) bool) (*layout, error) {
 		if err != nil {
 			return nil, err
 		}
-		l.Nodes = append(l.Nodes, node{
+		l.Nodes = append(l.Nodes, updir.Node{
 			Name:   nodeName(i + 1),
 			Client: net.JoinHostPort(loopback, strconv.Itoa(port)),
 			Peer:   net.JoinHostPort(loopback, strconv.Itoa(port+1)),
@@ -282,10 +195,10 @@ func newLayout(nodes, basePort int, free func(string) bool) (*layout, error) {
 // there are none. taken lists the addresses that were in use.
 func (l *layout) portNote(dir string, basePort int, isNew bool, taken []string) string {
 	var instead []string
-	for _, i := range l.present() {
+	for _, i := range l.Present() {
 		if n := l.Nodes[i]; n.Client != net.JoinHostPort(loopback,
 			strconv.Itoa(firstPort(i, basePort))) {
-			instead = append(instead, n.Name+" listens on "+n.clientURL())
+			instead = append(instead, n.Name+" listens on "+n.ClientURL())
 		}
 	}
 	switch where := strings.Join(instead, ", "); {

@@ -14,7 +14,7 @@ func TestAutopilotOnlyInNewClusters(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	older := &layout{Format: l.Format, Token: l.Token, Nodes: l.Nodes}
+	older := &layout{Layout: l.Layout}
 	for _, flag := range []string{"--autopilot", "--kubernetes-shares"} {
 		if !slices.Contains(serveArgs(l, "dir", 0, nil), flag) ||
 			slices.Contains(serveArgs(older, "dir", 0, nil), flag) {

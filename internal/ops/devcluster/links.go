@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/ops/updir"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -51,7 +52,7 @@ type side struct {
 	isRest bool
 }
 
-func (s side) has(n node) bool { return slices.Contains(s.names, n.Name) != s.isRest }
+func (s side) has(n updir.Node) bool { return slices.Contains(s.names, n.Name) != s.isRest }
 
 func (s side) equal(o side) bool { return s.isRest == o.isRest && slices.Equal(s.names, o.names) }
 
@@ -79,7 +80,7 @@ func (l *links) add(f fault) {
 
 // between combines the faults of one link: a cut overrides every delay, and otherwise the latest
 // delay applies.
-func (l *links) between(from, to node) (link Link, isFaulty bool) {
+func (l *links) between(from, to updir.Node) (link Link, isFaulty bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, f := range l.faults {
@@ -97,7 +98,7 @@ func (l *links) between(from, to node) (link Link, isFaulty bool) {
 // linksFrom returns the faulty links from a node to the nodes that have not been removed.
 func (c *Cluster) linksFrom(name string) (faulty []Link) {
 	for _, peer := range c.layout.Load().nodesOn(side{isRest: true}) {
-		if link, ok := c.links.between(node{Name: name}, peer); ok {
+		if link, ok := c.links.between(updir.Node{Name: name}, peer); ok {
 			faulty = append(faulty, link)
 		}
 	}
@@ -108,7 +109,7 @@ func (c *Cluster) linksFrom(name string) (faulty []Link) {
 func (c *Cluster) replyDelaysTo(name string) map[string]time.Duration {
 	delays := make(map[string]time.Duration)
 	for _, peer := range c.layout.Load().nodesOn(side{isRest: true}) {
-		link, _ := c.links.between(peer, node{Name: name})
+		link, _ := c.links.between(peer, updir.Node{Name: name})
 		if link.Delay > 0 {
 			delays[peer.Peer] = link.Delay
 		}
@@ -117,9 +118,12 @@ func (c *Cluster) replyDelaysTo(name string) map[string]time.Duration {
 }
 
 func (c *Cluster) hasCutLink() bool {
-	return slices.ContainsFunc(c.layout.Load().nodesOn(side{isRest: true}), func(n node) bool {
-		return slices.ContainsFunc(c.linksFrom(n.Name), func(l Link) bool { return l.Delay == 0 })
-	})
+	return slices.ContainsFunc(c.layout.Load().nodesOn(side{isRest: true}),
+		func(n updir.Node) bool {
+			return slices.ContainsFunc(c.linksFrom(n.Name), func(l Link) bool {
+				return l.Delay == 0
+			})
+		})
 }
 
 // partition cuts or slows the links between req.Nodes and req.From, by default all other nodes.
@@ -184,12 +188,12 @@ func (l *layout) sideOf(names []string) (s side, _ error) {
 	return s, nil
 }
 
-func (l *layout) nodesOn(s side) []node {
+func (l *layout) nodesOn(s side) []updir.Node {
 	return slices.DeleteFunc(slices.Clone(l.Nodes),
-		func(n node) bool { return n.Removed || !s.has(n) })
+		func(n updir.Node) bool { return n.Removed || !s.has(n) })
 }
 
-func namesOf(nodes []node) string {
+func namesOf(nodes []updir.Node) string {
 	var names []string
 	for _, n := range nodes {
 		names = append(names, n.Name)

@@ -3,11 +3,14 @@ package devcluster
 import (
 	"bytes"
 	"testing"
+
+	"github.com/kvorum/kvorum/internal/ops/updir"
 )
 
 func TestLineWriter(t *testing.T) {
 	var out bytes.Buffer
-	log := newNodeLog(&out, false, &layout{Nodes: []node{{Name: "node1"}, {Name: "node10"}}})
+	nodes := []updir.Node{{Name: "node1"}, {Name: "node10"}}
+	log := newNodeLog(&out, false, &layout{Layout: updir.Layout{Nodes: nodes}})
 	w := &lineWriter{log: log, name: "node1", number: 1}
 	for _, piece := range []string{"one\ntw", "o\r\n", "\n", "rest"} {
 		if n, err := w.Write([]byte(piece)); n != len(piece) || err != nil {

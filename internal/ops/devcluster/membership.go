@@ -16,6 +16,7 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
+	"github.com/kvorum/kvorum/internal/ops/updir"
 	"github.com/kvorum/kvorum/internal/raft/voting"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/util/wait"
@@ -26,7 +27,7 @@ const exitTimeout = 10 * time.Second
 
 // add creates and starts another node, which joins the cluster automatically.
 func (c *Cluster) add(ctx context.Context, req Request) error {
-	conn, err := c.open(ctx, c.layout.Load().clientURLs(), &req)
+	conn, err := c.open(ctx, c.layout.Load().ClientURLs(), &req)
 	if err != nil {
 		return err
 	}
@@ -196,13 +197,13 @@ func (c *Cluster) createNode(members []string) (int, error) {
 	defer c.mu.Unlock()
 	old := c.layout.Load()
 	switch {
-	case len(old.present()) >= MaxNodes:
+	case len(old.Present()) >= updir.MaxNodes:
 		return 0, usage.Errorf("the cluster already has %d nodes, the maximum for kvorum up",
-			MaxNodes)
-	case len(old.Nodes) >= maxLifetimeNodes:
+			updir.MaxNodes)
+	case len(old.Nodes) >= updir.MaxLifetimeNodes:
 		return 0,
 			usage.Errorf("this cluster has reached its lifetime limit of %d nodes, including "+
-				"removed ones: start another cluster with --dir", maxLifetimeNodes)
+				"removed ones: start another cluster with --dir", updir.MaxLifetimeNodes)
 	}
 	taken := make(map[int]bool)
 	for _, n := range old.Nodes {
@@ -232,7 +233,7 @@ func (c *Cluster) createNode(members []string) (int, error) {
 		number++
 	}
 	next := *old
-	next.Nodes = append(slices.Clone(old.Nodes), node{
+	next.Nodes = append(slices.Clone(old.Nodes), updir.Node{
 		Name: nodeName(number), Joined: true,
 		Client: net.JoinHostPort(loopback, strconv.Itoa(port)),
 		Peer:   net.JoinHostPort(loopback, strconv.Itoa(port+1)),
@@ -257,7 +258,7 @@ func (c *Cluster) remove(ctx context.Context, req Request) error {
 	}
 	name := layout.Nodes[i].Name
 	// Try the removed node last, because it exits immediately.
-	conn, err := c.open(ctx, append(layout.others(i), layout.Nodes[i].clientURL()), &req)
+	conn, err := c.open(ctx, append(layout.others(i), layout.Nodes[i].ClientURL()), &req)
 	if err != nil {
 		return err
 	}
@@ -270,7 +271,7 @@ func (c *Cluster) remove(ctx context.Context, req Request) error {
 		return errhint.Member("up remove "+name, err)
 	}
 	for _, m := range list.Members {
-		if !slices.Contains(m.PeerURLs, layout.Nodes[i].peerURL()) {
+		if !slices.Contains(m.PeerURLs, layout.Nodes[i].PeerURL()) {
 			continue // a member with the same name may be this node's replacement
 		}
 		if err := removeWhenHealthy(ctx, conn, m.ID); err != nil {

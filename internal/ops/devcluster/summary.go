@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/internal/ops/updir"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -37,7 +38,7 @@ func Summary(dir string, nodes []NodeState, program string) string {
 	t.Print(&b)
 	first, last := nodes[0], nodes[len(nodes)-1]
 	endpoints, where := "", ""
-	if dir != DefaultDir {
+	if dir != updir.DefaultDir {
 		endpoints = " --endpoints " + ClientURLs(nodes)
 		where = " --dir " + dir
 	}

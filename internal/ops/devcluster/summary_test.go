@@ -3,6 +3,8 @@ package devcluster
 import (
 	"strings"
 	"testing"
+
+	"github.com/kvorum/kvorum/internal/ops/updir"
 )
 
 func TestSummary(t *testing.T) {
@@ -16,7 +18,7 @@ func TestSummary(t *testing.T) {
 			Peer: "http://127.0.0.1:22380",
 		},
 	}
-	got := Summary(DefaultDir, nodes, "kvorum")
+	got := Summary(updir.DefaultDir, nodes, "kvorum")
 	for _, want := range []string{
 		"A 2-node cluster is ready", "node2  http://127.0.0.1:22379  http://127.0.0.1:22380",
 		"curl http://127.0.0.1:22379/kv/greeting", "kvorum up kill node2\n",

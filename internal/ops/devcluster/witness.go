@@ -45,7 +45,7 @@ func (l *layout) setWitness(dir, location string) error {
 	if location == "" || location == l.Witness {
 		return nil
 	}
-	if n := len(l.present()); !voting.IsWitnessUseful(n) {
+	if n := len(l.Present()); !voting.IsWitnessUseful(n) {
 		return usage.Errorf("--witness breaks ties between 2 or 4 members, but the cluster in %s "+
 			"has %d: start another cluster with --dir", dir, n)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/session"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 )
@@ -215,31 +216,32 @@ func For(err error) string {
 		for _, c := range unreachable.Causes {
 			for _, a := range handshakeHints {
 				if c.TLS && a.matches(c.Err) {
-					return ": " + a.hint
+					return ": " + progname.Adapt(a.hint)
 				}
 			}
 			for _, a := range transportHints {
 				if a.tls == c.TLS && strings.Contains(status.Convert(c.Err).Message(), a.part) {
-					return ": " + a.hint
+					return ": " + progname.Adapt(a.hint)
 				}
 			}
 		}
 		for _, c := range unreachable.Causes {
 			if strings.Contains(status.Convert(c.Err).Message(), "no leader") {
-				return noLeaderHint
+				return progname.Adapt(noLeaderHint)
 			}
 			if status.Code(c.Err) == codes.DeadlineExceeded { // for example, during the login
 				return ": a member may be unreachable, still starting or without a leader: try " +
 					"other members with --endpoints, or increase --timeout"
 			}
 		}
-		return NoCluster
+		return progname.Adapt(NoCluster)
 	}
 	if s, ok := status.FromError(err); ok && err != nil {
 		if s.Code() == codes.Unimplemented && strings.Contains(s.Message(),
 			"unknown service etcdserverpb.") {
-			return ": this is a peer URL: pass a client URL (the member's --listen-client-urls) " +
-				"to --endpoints; for an application built on package host, use `kvorum raftadmin`"
+			return progname.Adapt(": this is a peer URL: pass a client URL (the member's " +
+				"--listen-client-urls) to --endpoints; for an application built on package host, " +
+				"use `kvorum raftadmin`")
 		}
 		if s.Code() == codes.Unimplemented &&
 			(strings.HasSuffix(s.Message(), "kvorum.v1.History") ||
@@ -256,11 +258,11 @@ func For(err error) string {
 		}
 		for _, a := range requestHints {
 			if strings.HasSuffix(s.Message(), status.Convert(a.err).Message()) {
-				return ": " + a.hint
+				return ": " + progname.Adapt(a.hint)
 			}
 		}
 		if s.Code() == codes.DeadlineExceeded {
-			return ": " + timeoutHint
+			return ": " + progname.Adapt(timeoutHint)
 		}
 	}
 	return ""
@@ -274,7 +276,7 @@ func forLost(err error) string {
 	for _, a := range requestHints { // the members may have rejected the keep-alive
 		if status.Code(a.err) != codes.Unavailable &&
 			strings.Contains(err.Error(), status.Convert(a.err).Message()) {
-			return ": " + a.hint
+			return ": " + progname.Adapt(a.hint)
 		}
 	}
 	return ": increase --ttl to tolerate longer outages"

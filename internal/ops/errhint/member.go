@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/client"
+	"github.com/kvorum/kvorum/internal/util/progname"
 )
 
 // memberHints maps the errors of membership changes to remedies.
@@ -49,11 +50,11 @@ var memberHints = []struct {
 func Member(action string, err error) error {
 	for _, a := range memberHints {
 		if Same(err, a.err) {
-			return fmt.Errorf("%s: %w: %s", action, err, a.hint)
+			return fmt.Errorf("%s: %w: %s", action, err, progname.Adapt(a.hint))
 		}
 	}
 	if errors.Is(err, client.ErrUnknown) {
-		return fmt.Errorf("%s: %w: check the result with `kvorum member list`", action, err)
+		return progname.Errorf("%s: %w: check the result with `kvorum member list`", action, err)
 	}
 	if status.Code(Status(err)) == codes.Unimplemented {
 		return fmt.Errorf("%s: %w: these members do not support Kvorum's extensions to the etcd "+

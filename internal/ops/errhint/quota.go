@@ -5,6 +5,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvorum/kvorum/internal/cluster/health"
+	"github.com/kvorum/kvorum/internal/util/progname"
 )
 
 const quotaHint = "delete keys under the prefix, or raise its limit with kvorum quota update " +
@@ -29,7 +30,7 @@ func forQuota(s *status.Status) string {
 			if f.Violations[0].Subject == "history" {
 				hint = historyHint
 			}
-			return ": " + f.Violations[0].Description + ": " + hint
+			return ": " + f.Violations[0].Description + ": " + progname.Adapt(hint)
 		}
 	}
 	return ""

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/keyspb"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
 
@@ -49,5 +50,5 @@ func QuotaLine(rows []Status) string {
 	}
 	slices.Sort(prefixes)
 	return "Warning: a full prefix quota rejects writes under " +
-		strings.Join(slices.Compact(prefixes), ", ") + `; see "kvorum quota list".`
+		strings.Join(slices.Compact(prefixes), ", ") + progname.Adapt(`; see "kvorum quota list".`)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/client/clusterspb"
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -191,7 +192,7 @@ func (r *Replacement) Finish(ctx context.Context) (*memberspb.ListResponse, erro
 		}
 		select {
 		case <-ctx.Done():
-			return nil, usage.Unavailable(fmt.Errorf("member replace: interrupted; the "+
+			return nil, usage.Unavailable(progname.Errorf("member replace: interrupted; the "+
 				"replacement will complete when the new member has caught up; to resume waiting, "+
 				"run \"kvorum member replace %s %s\"", ID(r.Old), strings.Join(r.PeerURLs, ",")))
 		case <-ticker:
@@ -205,8 +206,8 @@ func (r *Replacement) swapped(list *memberspb.ListResponse) (bool, error) {
 		func(m *memberspb.Member) bool { return m.Id == r.Added.Id })
 	if i < 0 {
 		return false,
-			fmt.Errorf("member replace: the new member %s was removed by another client: check "+
-				"\"kvorum member list\" and start over", ID(r.Added.Id))
+			progname.Errorf("member replace: the new member %s was removed by another client: "+
+				"check \"kvorum member list\" and start over", ID(r.Added.Id))
 	}
 	r.Added = list.Members[i]
 	return !r.Added.IsLearner, nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/util/netutil"
+	"github.com/kvorum/kvorum/internal/util/progname"
 )
 
 // PeerURLs parses a comma-separated list of peer URLs.
@@ -87,5 +88,5 @@ func (s StartCommands) Print(out io.Writer) {
 	for _, v := range s.Variables {
 		fmt.Fprintf(out, "  %s\n", v)
 	}
-	fmt.Fprintf(out, "Check its progress with:\n  kvorum member list\n  kvorum status\n")
+	progname.Fprintf(out, "Check its progress with:\n  kvorum member list\n  kvorum status\n")
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/cluster/health"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -282,7 +283,7 @@ func (o Open) Successor(
 	}
 	if best == nil {
 		return nil, usage.Unavailable(
-			fmt.Errorf("leader transfer: no other voting member is reachable: run " +
+			progname.Errorf("leader transfer: no other voting member is reachable: run " +
 				"\"kvorum status\" to check the members"))
 	}
 	return best, nil
@@ -319,7 +320,7 @@ func voterNamed(members []*pb.Member, text string) (*pb.Member, error) {
 // Do sends a request to one member, after checking that its client URLs lead to that member.
 func (o Open) Do(ctx context.Context, m *pb.Member, request func(*client.Client) error) error {
 	if len(m.ClientURLs) == 0 {
-		return fmt.Errorf("member %s has not started yet: start it with \"kvorum serve\", or "+
+		return progname.Errorf("member %s has not started yet: start it with \"kvorum serve\", or "+
 			"check \"kvorum member list\"", ID(m.ID))
 	}
 	one, err := o(m.ClientURLs)
@@ -358,7 +359,7 @@ func (o Open) MoveLeader(
 		}
 	}
 	return 0, usage.Unavailable(
-		fmt.Errorf("the cluster currently has no leader: check \"kvorum status\" and retry"))
+		progname.Errorf("the cluster currently has no leader: check \"kvorum status\" and retry"))
 }
 
 // Sort sorts members by name, and then by ID.

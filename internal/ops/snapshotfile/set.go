@@ -6,14 +6,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/kvorum/kvorum/internal/feature/logical"
-	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/storage/clusterlist"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
+	"github.com/kvorum/kvorum/internal/util/osfile"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -23,22 +19,24 @@ import (
 //	root.db
 //	clusters/NAME-ID.db
 
+const clustersDir = "clusters"
+
 // RootFile returns the path of the root's snapshot in a directory.
 func RootFile(dir string) string { return filepath.Join(dir, "root.db") }
 
 // ClusterFile returns the path of a logical cluster's snapshot in a directory.
-func ClusterFile(dir string, e *logical.Entry) string {
-	return filepath.Join(dir, datadir.ClustersDir, e.BackupName()+".db")
+func ClusterFile(dir string, name string, id uint64) string {
+	return filepath.Join(dir, clustersDir, clusterlist.DirName(name, id)+".db")
 }
 
 // IsSet reports whether path is a directory of snapshots.
 func IsSet(path string) bool {
-	_, err := disk.Rereading(vfs.Default).Stat(RootFile(path))
+	_, err := diskerr.Reread(func() (os.FileInfo, error) { return os.Stat(RootFile(path)) })
 	return err == nil
 }
 
 // Clusters returns the active logical clusters that a root's snapshot lists.
-func Clusters(path string) ([]*logical.Entry, error) {
+func Clusters(path string) ([]clusterlist.Cluster, error) {
 	r, done, err := Open(path, true)
 	if err != nil {
 		return nil, err
@@ -48,8 +46,7 @@ func Clusters(path string) ([]*logical.Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	entries, err := logical.Entries(features.Catalog)
-	return slices.DeleteFunc(entries, func(e *logical.Entry) bool { return !e.Active() }), err
+	return clusterlist.Active(features.Catalog)
 }
 
 // CreateSet calls fill with a temporary directory, and renames that to dir if fill succeeds.
@@ -64,12 +61,13 @@ func CreateSet(dir string, fill func(temp string) error) error {
 	if err := os.Mkdir(temp, 0o700); err != nil {
 		return fmt.Errorf("cannot create %s: %w", dir, errors.Unwrap(err))
 	}
-	err := disk.MakeDir(vfs.Default, filepath.Join(temp, datadir.ClustersDir))
+	// Saving the root's file syncs temp, and with it this directory.
+	err := os.Mkdir(filepath.Join(temp, clustersDir), 0o700)
 	if err == nil {
 		err = fill(temp)
 	}
 	if err == nil {
-		err = disk.Rename(vfs.Default, temp, dir)
+		err = osfile.Rename(temp, dir)
 	}
 	return errors.Join(err, os.RemoveAll(temp))
 }

@@ -11,13 +11,12 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/pflag"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kvorum/kvorum/internal/storage/etcdsnap"
-	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
+	"github.com/kvorum/kvorum/internal/util/osfile"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -25,10 +24,6 @@ import (
 // partSuffix marks an incomplete file. A random string follows it, because two processes may save
 // to the same path concurrently.
 const partSuffix = ".part-"
-
-// writebackBytes is the interval at which a download is written back to disk, so that the final
-// sync has little left to do.
-const writebackBytes = 2 << 20
 
 // Saved describes a saved snapshot file.
 type Saved struct {
@@ -49,13 +44,8 @@ type Stream func() (*pb.SnapshotResponse, error)
 // complete and durable, and is renamed instead if the new one does not supersede it.
 func Save(next Stream, path string, show ProgressFunc) (saved *Saved, err error) {
 	kept, err := replace(path, func(part *os.File) error {
-		f, err := vfs.Default.OpenReadWrite(part.Name(), vfs.WriteCategoryUnspecified)
-		if err != nil {
-			return err
-		}
-		f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: writebackBytes})
-		saved, err = receive(next, f, path, show)
-		return errors.Join(err, f.Close())
+		saved, err = receive(next, &osfile.Writeback{File: part}, path, show)
+		return err
 	})
 	if err != nil {
 		return nil, err
@@ -120,7 +110,7 @@ func replace(path string, write func(*os.File) error) (kept *Kept, _ error) {
 	if err != nil {
 		return nil, errors.Join(err, os.Remove(part))
 	}
-	if err := disk.SyncDir(vfs.Default, filepath.Dir(path)); err != nil {
+	if err := osfile.SyncDir(filepath.Dir(path)); err != nil {
 		return kept, err
 	}
 	if kept != nil {
@@ -223,12 +213,12 @@ func checkFreeSpace(path string, needBytes int64) error {
 	if path == StandardStream {
 		return nil
 	}
-	diskUsage, err := disk.Usage(vfs.Default, filepath.Dir(path))
-	if err != nil || uint64(needBytes) <= diskUsage.AvailBytes {
+	free, known := osfile.FreeBytes(filepath.Dir(path))
+	if !known || uint64(needBytes) <= free {
 		return nil // if the free space is unknown, the write reports a full disk
 	}
 	return fmt.Errorf("not enough disk space in %s: %d bytes required, %d available: free up "+
-		"space, or specify another path", filepath.Dir(path), needBytes, diskUsage.AvailBytes)
+		"space, or specify another path", filepath.Dir(path), needBytes, free)
 }
 
 // Open opens a snapshot file. The returned function closes it.

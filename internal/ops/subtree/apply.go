@@ -9,7 +9,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/ops/errhint"
 )
 
@@ -22,7 +21,7 @@ var ErrConflict = errors.New("another client changed one of the keys after it wa
 // Applier writes the changes of a plan.
 type Applier struct {
 	Source Source
-	// Execute executes a transaction that writes.
+	// Execute executes a transaction that writes. It reports a missing lease with etcd's error.
 	Execute func(context.Context, *pb.TxnRequest) (*pb.TxnResponse, error)
 	// SkipConflicts continues without the keys that have changed since they were planned, or whose
 	// lease has expired.
@@ -104,8 +103,7 @@ func (a *Applier) applyBatch(ctx context.Context, b Batch) (revision int64, err 
 			return 0, err
 		}
 		resp, err := a.write(ctx, b.Txn())
-		lacksLease := errors.Is(err, lease.ErrNotFound) ||
-			errhint.Same(err, rpctypes.ErrGRPCLeaseNotFound)
+		lacksLease := errhint.Same(err, rpctypes.ErrGRPCLeaseNotFound)
 		switch {
 		case err != nil && !(lacksLease && a.SkipConflicts):
 			a.WriteFailed = true

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/kvorum/kvorum/internal/kv/kubeobject"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
@@ -51,9 +52,9 @@ func (e *KubernetesError) Error() string {
 		"such as %q, without the API server: restore them with \"kubectl kvorum\"",
 		e.example.typedName())
 	if e.IsWriterUnknown {
-		text += "; if they were changed directly in the store, which the available history does " +
-			"not show, use \"kvorum subtree export PREFIX --at MOMENT\" and " +
-			"\"kvorum subtree import\""
+		text += progname.Adapt("; if they were changed directly in the store, which the " +
+			"available history does not show, use \"kvorum subtree export PREFIX --at MOMENT\" " +
+			"and \"kvorum subtree import\"")
 	}
 	return text
 }

@@ -12,6 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
@@ -140,8 +141,8 @@ func (b *fileBuilder) field(name, value *yaml.Node) error {
 		b.hasList = true
 		return b.addItems(value.Content...)
 	case name.Value == "kvs" && value.Kind == yaml.SequenceNode:
-		return errorAt(name, `"kvs" must follow the "header" that etcdctl writes; to save keys `+
-			`with Kvorum, use "kvorum subtree export"; %s`, asNested)
+		return errorAt(name, progname.Adapt(`"kvs" must follow the "header" that etcdctl `+
+			`writes; to save keys with Kvorum, use "kvorum subtree export"; %s`), asNested)
 	case name.Value == "keys" && value.Tag == "!!null":
 		return errorAt(name, `"keys" has no entries; write "keys: []" for none`)
 	}

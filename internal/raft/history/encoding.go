@@ -3,12 +3,8 @@ package history
 import (
 	"encoding/binary"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/util/wire"
 	"github.com/kvorum/kvorum/replica/group"
@@ -19,8 +15,8 @@ const (
 	File = "history"
 
 	version = 1
-	// maxEncodedBytes is an upper bound for the result of Encode.
-	maxEncodedBytes = (MaxEpochs + 1) * 4 * binary.MaxVarintLen64
+	// MaxEncodedBytes is an upper bound for the result of Encode.
+	MaxEncodedBytes = (MaxEpochs + 1) * 4 * binary.MaxVarintLen64
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -82,18 +78,4 @@ func (h *History) UnmarshalJSON(text []byte) (err error) {
 		*h, err = Decode(b)
 	}
 	return err
-}
-
-// Read returns the History that was last saved in the directory of a Raft log. The error wraps
-// fs.ErrNotExist if only older releases have used the log.
-func Read(fs vfs.FS, logDir string) (History, error) {
-	f, err := fs.Open(fs.PathJoin(logDir, File))
-	if err != nil {
-		return History{}, err
-	}
-	b, err := io.ReadAll(io.LimitReader(f, maxEncodedBytes))
-	if err = errors.Join(err, f.Close()); err != nil {
-		return History{}, err
-	}
-	return Decode(b)
 }

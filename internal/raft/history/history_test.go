@@ -163,6 +163,9 @@ func TestLeaderMustHaveCommittedEntries(t *testing.T) {
 	}
 }
 
+// ReadStopped is that of package historyfile, which imports this one; see file_test.go.
+var ReadStopped func(fs vfs.FS, logDir string) (History, error)
+
 func TestRecover(t *testing.T) {
 	fs := vfs.NewMem()
 	log, err := raftlog.Create(raftlog.Options{FS: fs, Dir: "log", SegmentSizeBytes: 4096},

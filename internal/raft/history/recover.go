@@ -2,13 +2,12 @@ package history
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvorum/kvorum/replica/group"
-	"github.com/kvorum/kvorum/replica/raftlog"
 )
 
 // Log is the part of a Raft log from which its History is recovered.
@@ -42,18 +41,20 @@ func Recover(log Log, applied group.Index, saved *History) (History, error) {
 	return h.merge(saved, log.Boot()-1, stored), nil
 }
 
-// ReadStopped is like Read, but adds what the log has received since, as far as it is readable. The
-// member must not be running.
-func ReadStopped(fs vfs.FS, logDir string) (History, error) {
-	saved, err := Read(fs, logDir)
-	if err != nil {
-		return saved, err
-	}
+// Record is the part of a raftlog.Record that shows the log's History.
+type Record struct {
+	Type     string
+	At       Point
+	Commit   group.Index
+	LastTerm group.Term
+}
+
+// Extend adds to the History that was last saved what the records of the log show.
+func Extend(saved History, records iter.Seq[Record]) History {
 	var h History
 	var stored group.Index
-	// Corruption only ends the scan. The caller has other means to report it.
-	_ = raftlog.Inspect(fs, logDir, func(r raftlog.Record) error {
-		at := Point{group.Term(r.Term), group.Index(r.Index)}
+	for r := range records {
+		at := r.At
 		switch r.Type {
 		case "entry":
 			h.add(at)
@@ -63,19 +64,18 @@ func ReadStopped(fs vfs.FS, logDir string) (History, error) {
 				h.add(at)
 			}
 		case "checkpoint":
-			if stored = group.Index(r.Commit); len(h.Epochs) == 0 && at.Index != 0 {
-				h.add(Point{group.Term(r.LastTerm), at.Index})
+			if stored = r.Commit; len(h.Epochs) == 0 && at.Index != 0 {
+				h.add(Point{r.LastTerm, at.Index})
 			}
 		case "hardstate":
-			stored = group.Index(r.Commit)
+			stored = r.Commit
 		}
-		return nil
-	})
+	}
 	// Overestimating the commit index is harmless here: it only makes a proof fail.
 	if h = h.merge(&saved, saved.Boot, stored); h.Committed < saved.Committed {
-		return saved, nil
+		return saved
 	}
-	return h, nil
+	return h
 }
 
 // merge completes the epochs of a log. stored is the log's commit index, and boot the last boot

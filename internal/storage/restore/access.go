@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
@@ -97,7 +98,7 @@ func (l laterAuth) isAfter(other laterAuth) bool {
 	// A recovery can take the auth revision back, but it makes the revision of the keys jump. A
 	// smaller gap proves nothing, because a directory's revision lacks the unflushed writes.
 	gap := l.reached - other.reached
-	if l.reached != 0 && other.reached != 0 && max(gap, -gap) > RevisionBump/2 {
+	if l.reached != 0 && other.reached != 0 && max(gap, -gap) > restoreplan.RevisionBump/2 {
 		return gap > 0
 	}
 	return l.Revision > other.Revision

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
@@ -42,7 +43,8 @@ func TestRestoreKeepsTheLatestAccess(t *testing.T) {
 			"same users":      {Job{Source: &Archive{Store: whole}, Later: disk}, 3, "root"},
 		} {
 			target := m.Member
-			target.DataDir, target.Members, c.job.Plan = name, founders[:c.members], NewPlan()
+			target.DataDir, target.Members, c.job.Plan = name, founders[:c.members],
+				restoreplan.New()
 			target.Position = FirstPosition(target.Members)
 			if err := target.Create(t.Context(), &c.job); err != nil {
 				if c.want != "--join" || !strings.Contains(err.Error(), c.want) {
@@ -66,18 +68,18 @@ func TestOrderOfAccess(t *testing.T) {
 		table := auth.Table{Enabled: enabled, Revision: authRevision}
 		return laterAuth{Table: table, reached: revision}
 	}
-	restored := at(RevisionBump+50, 10, true)
+	restored := at(restoreplan.RevisionBump+50, 10, true)
 	for name, c := range map[string]struct {
 		other laterAuth
 		wins  bool
 	}{
-		"later change":              {at(RevisionBump+60, 11, true), true},
-		"unflushed later change":    {at(RevisionBump, 11, true), true},
+		"later change":              {at(restoreplan.RevisionBump+60, 11, true), true},
+		"unflushed later change":    {at(restoreplan.RevisionBump, 11, true), true},
 		"unknown revision":          {at(0, 11, true), true},
-		"older copy":                {at(RevisionBump+40, 9, true), false},
+		"older copy":                {at(restoreplan.RevisionBump+40, 9, true), false},
 		"before the last recovery":  {at(60, 20, true), false},
-		"after a later recovery":    {at(2*RevisionBump, 5, true), true},
-		"authentication turned off": {at(RevisionBump+60, 11, false), false},
+		"after a later recovery":    {at(2*restoreplan.RevisionBump, 5, true), true},
+		"authentication turned off": {at(restoreplan.RevisionBump+60, 11, false), false},
 	} {
 		got := restored.latest([]laterAuth{c.other}, func(laterAuth) bool { return true })
 		if wins := got.Revision != restored.Revision; wins != c.wins {
@@ -96,7 +98,8 @@ func TestLateMemberFindsTheSameEvidence(t *testing.T) {
 			next := &testMember{t: t, Member: m.Member}
 			next.DataDir, next.Store = dir, options(m.Store.FS, dir)
 			later := &Archive{Store: fenced, Target: next.Member, Point: archive.Point{Label: 3}}
-			j := &Job{Plan: NewPlan(), Source: &Archive{Store: backup}, Later: []Evidence{later}}
+			j := &Job{Plan: restoreplan.New(), Source: &Archive{Store: backup},
+				Later: []Evidence{later}}
 			must(t, next.Create(t.Context(), j))
 			return j, next
 		}
@@ -130,9 +133,10 @@ func TestRestoreStopsIfTheLatestAccessIsUnreadable(t *testing.T) {
 		}))
 		for _, revives := range []bool{false, true} {
 			source := &Archive{Store: from, Point: archive.Point{Label: 2}}
-			j := &Job{Plan: NewPlan(), Source: source, ReviveAccess: revives}
+			j := &Job{Plan: restoreplan.New(), Source: source, ReviveAccess: revives}
 			err := j.DryRun(t.Context(), options(vfs.NewMem(), "new"))
-			if (err == nil) != revives || (err != nil && !strings.Contains(err.Error(), "--revive")) {
+			if (err == nil) != revives ||
+				(err != nil && !strings.Contains(err.Error(), "--revive")) {
 				t.Errorf("revives: %t: got %v", revives, err)
 			}
 		}
@@ -148,7 +152,7 @@ func TestUsersComeOnlyFromTheSameCluster(t *testing.T) {
 			DataDir: dir, Name: "a", Members: founders[:1], Continues: id, Store: options(fs, dir),
 			SegmentBytes: 64 << 10,
 		}}
-		plan := NewPlan()
+		plan := restoreplan.New()
 		plan.Rehearsal = dir == "rehearsal"
 		must(t, m.Create(t.Context(), &Job{Plan: plan, Source: Directory{Path: "data"}}))
 		m.open()
@@ -175,7 +179,7 @@ func TestUsersComeOnlyFromTheSameCluster(t *testing.T) {
 		"replacement":  {[]Directory{unchanged, restored}, "restored", false},
 		"clone":        {[]Directory{restored}, "", true},
 	} {
-		j := &Job{Plan: NewPlan(), Source: backup}
+		j := &Job{Plan: restoreplan.New(), Source: backup}
 		for _, kept := range c.kept {
 			j.Later = append(j.Later, Candidate{kept})
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 )
 
 // Candidate is Evidence that may belong to another cluster than the backup, such as data that was
@@ -76,7 +77,8 @@ func (a ancestry) classify(evidence []laterAuth, revision int64) (proven, unprov
 			proven = append(proven, e)
 		case isRelated:
 			restored = append(restored, e)
-		case mayBeSame, e.reached-revision > RevisionBump/2: // every password may have changed
+		case mayBeSame, e.reached-revision > restoreplan.RevisionBump/2:
+			// Every password may have changed.
 			unproven = append(unproven, e)
 		}
 	}

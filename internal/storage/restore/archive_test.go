@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -94,7 +95,8 @@ func TestRestorePoint(t *testing.T) {
 			"at or before":     {archive.Point{Time: late}, true, 3, ""},
 		} {
 			source := &Archive{Store: from, Point: c.point, AtOrBefore: c.atOrBefore}
-			j, latest := &Job{Plan: NewPlan(), Source: source, ReviveAccess: true}, c.warning == ""
+			j, latest := &Job{Plan: restoreplan.New(), Source: source, ReviveAccess: true},
+				c.warning == ""
 			s, estimateErr := j.Plan.Stores[0], j.Estimate(t.Context())
 			estimate, err := s.Revision, j.DryRun(t.Context(), options(vfs.NewMem(), "new"))
 			if c.revision == 0 {
@@ -115,21 +117,23 @@ func TestRestorePoint(t *testing.T) {
 
 // Any other restore must exceed the revisions of the cluster that was restored before.
 func TestOnlyALateMemberReusesTheRevision(t *testing.T) {
+	const bump = restoreplan.RevisionBump
 	for signs, incomplete := range map[string]bool{"a b": true, "a b c": false, "": false} {
 		synctest.Test(t, func(t *testing.T) {
 			from, m, before := newArchive(t), bootstrap(t), time.Now().Add(time.Second)
 			m.record(from, "old", twoPuts)
 			time.Sleep(time.Hour)
 			m.DataDir, m.Store = "new", options(m.Store.FS, "new")
-			must(t, m.Create(t.Context(), &Job{Plan: NewPlan(), Source: &Archive{Store: from}}))
+			must(t, m.Create(t.Context(),
+				&Job{Plan: restoreplan.New(), Source: &Archive{Store: from}}))
 			m.open()
 			m.record(from, InstallationSign+"1 "+signs)
 			other := Member{Members: founders, Continues: 1}
 			for source, late := range map[*Archive]bool{
-				{Target: m.Member, Point: archive.Point{Label: 2}}:                incomplete,
-				{Target: m.Member, Point: archive.Point{Time: before}}:            incomplete,
-				{Target: m.Member, Point: archive.Point{Label: 3 + RevisionBump}}: false,
-				{Target: other, Point: archive.Point{Label: 2}}:                   false,
+				{Target: m.Member, Point: archive.Point{Label: 2}}:        incomplete,
+				{Target: m.Member, Point: archive.Point{Time: before}}:    incomplete,
+				{Target: m.Member, Point: archive.Point{Label: 3 + bump}}: false,
+				{Target: other, Point: archive.Point{Label: 2}}:           false,
 				{Target: m.Member}: false,
 			} {
 				source.Store = from
@@ -157,7 +161,7 @@ func TestLateMemberWithKeptRevisionsGetsTheSameState(t *testing.T) {
 		restoreInto := func(dir string) (hash uint64) {
 			m.DataDir, m.Store = dir, options(m.Store.FS, dir)
 			source := &Archive{Store: from, Target: m.Member, Point: archive.Point{Label: 3}}
-			j := &Job{Plan: NewPlan(), Source: source, Revisions: Revisions{Exact: true}}
+			j := &Job{Plan: restoreplan.New(), Source: source, Revisions: Revisions{Exact: true}}
 			must(t, m.Create(t.Context(), j))
 			return j.Hash
 		}
@@ -215,7 +219,7 @@ func TestChangesReachBeforeARestore(t *testing.T) {
 			time.Sleep(time.Hour)
 			m.DataDir, m.Store = "restored", options(m.Store.FS, "restored")
 			source := &Archive{Store: from, Target: m.Member, Point: archive.Point{Label: 3}}
-			job := &Job{Plan: NewPlan(), Source: source, Revisions: c.revisions}
+			job := &Job{Plan: restoreplan.New(), Source: source, Revisions: c.revisions}
 			must(t, m.Create(t.Context(), job))
 			m.open()
 			takeover := make([][]proto.Message, 20) // the new base snapshot takes 30 seconds

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/replica/archive"
@@ -70,7 +71,9 @@ func (f *Fencing) describe() (fences []string) {
 	}
 	for _, w := range f.Witnesses {
 		if w.Setting.ID != 0 {
-			fences = appendNew(fences, w.describe())
+			if fence := w.describe(); !slices.Contains(fences, fence) {
+				fences = append(fences, fence)
+			}
 		}
 	}
 	if f.Archive != nil {
@@ -81,7 +84,7 @@ func (f *Fencing) describe() (fences []string) {
 
 // LoadArchive returns the catalog of f.Archive. If that is unreadable and f.AllowUnfenced is set,
 // it returns nil, adds a warning to the plan, and gives up the archive's fence.
-func (f *Fencing) LoadArchive(ctx context.Context, p *Plan) (*archive.Catalog, error) {
+func (f *Fencing) LoadArchive(ctx context.Context, p *restoreplan.Plan) (*archive.Catalog, error) {
 	c, err := archive.Load(ctx, f.Archive)
 	if err == nil || ctx.Err() != nil {
 		return c, err
@@ -91,7 +94,7 @@ func (f *Fencing) LoadArchive(ctx context.Context, p *Plan) (*archive.Catalog, e
 
 // checkRevision rejects a next revision that the former cluster has reached, because a fence in the
 // archive stops only writers with a lower one. highest is Job.Archived.
-func (f *Fencing) checkRevision(ctx context.Context, p *Plan, highest int64) error {
+func (f *Fencing) checkRevision(ctx context.Context, p *restoreplan.Plan, highest int64) error {
 	if f == nil || f.Archive == nil {
 		return nil
 	}
@@ -111,7 +114,7 @@ func (f *Fencing) checkRevision(ctx context.Context, p *Plan, highest int64) err
 		next-s.Revision))
 }
 
-func (f *Fencing) fenceWitnesses(ctx context.Context, p *Plan) error {
+func (f *Fencing) fenceWitnesses(ctx context.Context, p *restoreplan.Plan) error {
 	if f == nil {
 		return nil
 	}
@@ -130,7 +133,7 @@ func (f *Fencing) fenceWitnesses(ctx context.Context, p *Plan) error {
 			return fmt.Errorf("%s. %s", textutil.OneLine(err.Error()), UnfencedRemedy)
 		case err != nil:
 			p.Warn("%s", textutil.OneLine(err.Error()))
-			p.dropFence(w.describe())
+			dropFence(p, w.describe())
 		}
 		fenced = fenced || w.Setting.ID != 0
 		failed = failed || mayVote
@@ -155,7 +158,7 @@ func isOnlyFenced(err error) bool {
 const UnfencedRemedy = "Make it writable from this machine, and run the command again. If it is " +
 	"lost, keep the former members down, and pass --allow-unfenced"
 
-func (f *Fencing) fenceArchive(ctx context.Context, p *Plan) error {
+func (f *Fencing) fenceArchive(ctx context.Context, p *restoreplan.Plan) error {
 	if f == nil || f.Archive == nil {
 		return nil
 	}
@@ -167,17 +170,17 @@ func (f *Fencing) fenceArchive(ctx context.Context, p *Plan) error {
 }
 
 // archiveFailed returns the error for an archive that cannot be fenced, unless that is allowed.
-func (f *Fencing) archiveFailed(p *Plan, err error) error {
+func (f *Fencing) archiveFailed(p *restoreplan.Plan, err error) error {
 	failure := fmt.Sprintf("failed to fence the archive (%s)", textutil.OneLine(err.Error()))
 	if !f.AllowUnfenced {
 		return fmt.Errorf("%s. %s", failure, UnfencedRemedy)
 	}
 	p.Warn("%s: keep the former members down", failure)
-	p.dropFence(f.describeArchive())
+	dropFence(p, f.describeArchive())
 	f.Archive = nil // a later attempt could succeed without the checks that were skipped
 	return nil
 }
 
-func (p *Plan) dropFence(failed string) {
+func dropFence(p *restoreplan.Plan, failed string) {
 	p.Fences = slices.DeleteFunc(p.Fences, func(fence string) bool { return fence == failed })
 }

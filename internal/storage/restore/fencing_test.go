@@ -10,13 +10,14 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/raft/witnessctl"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/replica/archive"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/witness"
 )
 
 func TestUnreachableWitnessIsNotReportedAsFenced(t *testing.T) {
-	f, plan := &Fencing{By: 1, Provider: witness.Provider{}}, NewPlan()
+	f, plan := &Fencing{By: 1, Provider: witness.Provider{}}, restoreplan.New()
 	f.AddWitness(Witness{1, &store.WitnessSetting{ID: 2,
 		Location: filepath.Join(t.TempDir(), "gone")}})
 	plan.Fences = f.describe()
@@ -49,7 +50,7 @@ func TestWitnessDecidesBetweenRecoveries(t *testing.T) {
 			w := Witness{1, &store.WitnessSetting{ID: id, Location: c.location}}
 			c.Provider = witness.Provider{}
 			c.AddWitness(Witness{}, w, w, Witness{1, new(store.WitnessSetting)})
-			err := c.fenceWitnesses(t.Context(), NewPlan())
+			err := c.fenceWitnesses(t.Context(), restoreplan.New())
 			if !errors.Is(err, c.want) {
 				t.Errorf("%s: got %v, want %v", c.name, err, c.want)
 			}
@@ -75,7 +76,8 @@ func TestArchiveFenceRequiresAHigherRevision(t *testing.T) {
 		m.DataDir = "new"
 		for bump := range int64(2) {
 			j := &Job{
-				Plan: NewPlan(), Source: &Archive{Store: from}, Fencing: &Fencing{Archive: from},
+				Plan: restoreplan.New(), Source: &Archive{Store: from},
+				Fencing:   &Fencing{Archive: from},
 				Revisions: Revisions{Exact: true, Bump: bump},
 			}
 			failure := m.Create(t.Context(), j)
@@ -101,7 +103,7 @@ func TestFailedArchiveFenceStopsTheRestore(t *testing.T) {
 		m.DataDir = "new"
 		for _, allowed := range []bool{false, true} {
 			j := &Job{
-				Plan: NewPlan(), Source: &Archive{Store: from},
+				Plan: restoreplan.New(), Source: &Archive{Store: from},
 				Fencing: &Fencing{Archive: readOnly{from}, AllowUnfenced: allowed},
 			}
 			err := m.Create(t.Context(), j)
@@ -126,7 +128,7 @@ func TestUnreadableArchiveMayBeLeftUnfenced(t *testing.T) {
 		m.DataDir = "new"
 		for _, allowed := range []bool{false, true} {
 			j := &Job{
-				Plan: NewPlan(), Source: &Archive{Store: from},
+				Plan: restoreplan.New(), Source: &Archive{Store: from},
 				Revisions: Revisions{Exact: true, Bump: 1},
 				Fencing:   &Fencing{Archive: unreadable{from}, AllowUnfenced: allowed},
 			}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -12,14 +13,14 @@ import (
 func ForcedPlan(
 	dir string, revision int64, self group.MemberID, members []store.Member,
 	w *store.WitnessSetting, hasClusters bool,
-) *Plan {
-	plan := NewPlan()
+) *restoreplan.Plan {
+	plan := restoreplan.New()
 	root := plan.Stores[0]
 	root.Source, root.Revision, root.NextRevision = dir, revision, revision
 	plan.Losses = []string{"Writes that this member has not received do not come back."}
 	isOtherVoter := func(m store.Member) bool { return m.ID != self && !m.IsLearner }
 	if slices.ContainsFunc(members, isOtherVoter) {
-		root.NextRevision += RevisionBump
+		root.NextRevision += restoreplan.RevisionBump
 		plan.Warn("no archive is fenced: keep the former members down")
 	}
 	if w != nil && w.ID != 0 {

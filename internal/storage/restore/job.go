@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
@@ -64,7 +65,7 @@ type Loaded struct {
 	LaterCatalog map[uint64]string
 	Warnings     []string
 	// Salvaged is nil unless the source is corrupt.
-	Salvaged *Salvaged
+	Salvaged *restoreplan.Salvaged
 	// Reopens is set by the job if Store grants access that a later state had revoked, which
 	// requires Job.ReviveAccess.
 	Reopens bool
@@ -83,7 +84,7 @@ func (l *Loaded) SafeBump() int64 {
 // Job is the recovery of one store.
 type Job struct {
 	// Plan must be set. The job fills in its first store, and restores the others.
-	Plan      *Plan
+	Plan      *restoreplan.Plan
 	Source    Source
 	Revisions Revisions
 	// Highest is the evidence of other sources. The job adds that of Source.
@@ -200,7 +201,7 @@ func (j *Job) assess(l *Loaded, later []laterAuth) error {
 	}
 	l.Reached = max(reached, j.Highest.Revision)
 	s.Salvaged = l.Salvaged
-	s.Contents = &Contents{
+	s.Contents = &restoreplan.Contents{
 		Keys: l.Store.Keys(), Leases: l.Store.LeaseCount(), Users: len(own.Auth.Users),
 		Roles: len(own.Auth.Roles), Auth: own.Auth.Enabled,
 	}
@@ -211,7 +212,7 @@ func (j *Job) assess(l *Loaded, later []laterAuth) error {
 		j.Plan.Warn("the snapshot's revision is ahead of the clock, so an earlier restore may " +
 			"have used the same revisions; check the clock and restart the clients")
 	}
-	j.Plan.checkRevision(s, l.Reached, fmt.Sprintf("if this cluster replaces it, raise the "+
+	warnLowerRevision(j.Plan, s, l.Reached, fmt.Sprintf("if this cluster replaces it, raise the "+
 		"revision on every member (for a snapshot, with --bump-revision %d)", l.SafeBump()))
 	return nil
 }
@@ -220,7 +221,7 @@ func (j *Job) assess(l *Loaded, later []laterAuth) error {
 // with one member. The lineage ID shuts out the former members. The index jumps as the revision
 // does, so that the archive cannot mistake the new Raft log for a part of the old one.
 func (j *Job) continuation(self group.MemberID) (group.Position, string) {
-	index := j.Highest.Index + RevisionBump
+	index := j.Highest.Index + restoreplan.RevisionBump
 	return group.Position{
 		Index: index, ConfigIndex: index, Term: j.Highest.Term + 1,
 		Config: group.Configuration{Voters: []group.MemberID{self}},
@@ -245,7 +246,7 @@ func (j *Job) prepare(
 	if err := j.Fencing.fenceWitnesses(ctx, j.Plan); err != nil {
 		return err
 	}
-	if err := j.Plan.CreateClusters(ctx, clustersDir); err != nil {
+	if err := CreateClusters(ctx, j.Plan, clustersDir); err != nil {
 		return err
 	}
 	return cmp.Or(j.Fencing.fenceArchive(ctx, j.Plan), context.Cause(ctx))

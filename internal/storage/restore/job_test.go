@@ -7,9 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 )
 
 func TestReviewSeesLaterCopies(t *testing.T) {
@@ -28,7 +27,8 @@ func TestReviewSeesLaterCopies(t *testing.T) {
 		} {
 			reopens, rejected := false, errors.New("rejected")
 			j := &Job{
-				Plan: NewPlan(), Source: &Archive{Store: backup}, Later: []Evidence{c.later},
+				Plan: restoreplan.New(), Source: &Archive{Store: backup},
+				Later:     []Evidence{c.later},
 				Revisions: Revisions{Exact: true}, ReviveAccess: true,
 				Review: func(l *Loaded) error { reopens = l.Reopens; return rejected },
 			}
@@ -38,8 +38,8 @@ func TestReviewSeesLaterCopies(t *testing.T) {
 				t.Errorf("%s: reopens: %t, warnings %q, %v", name, reopens, j.Plan.Warnings, err)
 			}
 		}
-		plan := NewPlan()
-		plan.GiveUp(&Store{NextRevision: 2}, m.Store.FS, m.DataDir)
+		plan := restoreplan.New()
+		GiveUp(plan, &restoreplan.Store{NextRevision: 2}, m.Store.FS, m.DataDir)
 		if !hasOnly(plan.Losses, "revision 3") || !hasOnly(plan.Warnings, "revision 3") {
 			t.Errorf("giving up the later copy: %+v", plan)
 		}
@@ -47,16 +47,20 @@ func TestReviewSeesLaterCopies(t *testing.T) {
 }
 
 func TestFailedLogicalClusterDoesNotStopTheOthers(t *testing.T) {
-	p, full := NewPlan(), errors.New("disk full")
-	p.Add("skipped", Skip, "")
-	p.Add("bad", Restore, "").Create = func(context.Context, string) error { return full }
-	p.Add("good", Restore, "").Create = func(context.Context, string) error { return nil }
-	must(t, p.Err(), p.CreateClusters(t.Context(), ""))
-	if p.Err() == nil || !slices.Equal(p.Names(Restore), []string{"good"}) {
-		t.Errorf("restored %q: %v", p.Names(Restore), p.Err())
+	p, full := restoreplan.New(), errors.New("disk full")
+	p.Add("skipped", restoreplan.Skip, "")
+	p.Add("bad", restoreplan.Restore, "").Create = func(context.Context, string) error {
+		return full
 	}
-	p.Reservations = append(p.Reservations, func(vfs.FS, string) error { return full })
-	if err := p.CreateClusters(t.Context(), ""); !errors.Is(err, full) {
+	p.Add("good", restoreplan.Restore, "").Create = func(context.Context, string) error {
+		return nil
+	}
+	must(t, p.Err(), CreateClusters(t.Context(), p, ""))
+	if p.Err() == nil || !slices.Equal(p.Names(restoreplan.Restore), []string{"good"}) {
+		t.Errorf("restored %q: %v", p.Names(restoreplan.Restore), p.Err())
+	}
+	p.Reservations = append(p.Reservations, func(string) error { return full })
+	if err := CreateClusters(t.Context(), p, ""); !errors.Is(err, full) {
 		t.Errorf("a failed reservation returned %v", err)
 	}
 }
@@ -64,7 +68,7 @@ func TestFailedLogicalClusterDoesNotStopTheOthers(t *testing.T) {
 func TestExcessiveBumpIsDeclined(t *testing.T) {
 	m := bootstrap(t)
 	must(t, m.close())
-	j := &Job{Plan: NewPlan(), Source: Directory{Path: m.DataDir},
+	j := &Job{Plan: restoreplan.New(), Source: Directory{Path: m.DataDir},
 		Revisions: Revisions{Exact: true, Bump: MaxRevision}}
 	err := j.DryRun(t.Context(), options(m.Store.FS, "new"))
 	if !errors.As(err, new(datadir.Declined)) {
@@ -77,12 +81,12 @@ func TestRevisionExceedsDataThatWasSetAside(t *testing.T) {
 	fs, source := m.Store.FS, Directory{Path: m.DataDir}
 	earlier := &testMember{t: t, Member: m.Member}
 	earlier.DataDir, earlier.Store = "earlier", options(fs, "earlier")
-	must(t, earlier.Create(t.Context(), &Job{Plan: NewPlan(), Source: source}))
+	must(t, earlier.Create(t.Context(), &Job{Plan: restoreplan.New(), Source: source}))
 	check := func(hasPeers bool, wantNext, wantReached int64) {
 		t.Helper()
 		var reached int64
 		j := &Job{
-			Plan: NewPlan(), Source: source, HasPeers: hasPeers,
+			Plan: restoreplan.New(), Source: source, HasPeers: hasPeers,
 			Later:  []Evidence{Directory{Path: earlier.DataDir}},
 			Review: func(l *Loaded) error { reached = l.Reached; return nil },
 		}
@@ -92,10 +96,10 @@ func TestRevisionExceedsDataThatWasSetAside(t *testing.T) {
 			t.Errorf("with peers: %t: resumes at %d, after %d", hasPeers, next, reached)
 		}
 	}
-	check(false, 1+RevisionBump, 0) // the earlier restore has never served
+	check(false, 1+restoreplan.RevisionBump, 0) // the earlier restore has never served
 	earlier.open()
 	earlier.append(put("k", "v"))
 	must(t, earlier.close())
-	check(false, 1+2*RevisionBump, 1+RevisionBump)
-	check(true, 1+RevisionBump, 1+RevisionBump)
+	check(false, 1+2*restoreplan.RevisionBump, 1+restoreplan.RevisionBump)
+	check(true, 1+restoreplan.RevisionBump, 1+restoreplan.RevisionBump)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/command"
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -113,7 +114,7 @@ func TestRecoveredMemberSupersedesTheFormerCluster(t *testing.T) {
 		m.write(put("key", "value"))
 		must(t, m.close())
 		fs, from, usedTerm := m.Store.FS, Directory{Path: m.DataDir}, group.Term(formerTerm)
-		j := &Job{Plan: NewPlan(), Source: from}
+		j := &Job{Plan: restoreplan.New(), Source: from}
 		switch name {
 		case "lost log":
 			j.Source, usedTerm = Salvage{Directory: from}, formerTerm+maxLostTerms
@@ -135,11 +136,12 @@ func TestRecoveredMemberSupersedesTheFormerCluster(t *testing.T) {
 		}
 		m.open()
 		pos := m.store.Position()
-		if pos.Index != 2+RevisionBump || pos.Term <= usedTerm || m.term() != pos.Term ||
+		if pos.Index != 2+restoreplan.RevisionBump || pos.Term <= usedTerm ||
+			m.term() != pos.Term ||
 			!slices.Equal(pos.Config.Voters, []group.MemberID{1}) || j.Lineage == "" {
 			t.Errorf("%s: resumes at %+v in term %d, lineage %q", name, pos, m.term(), j.Lineage)
 		}
-		if m.store.Keys() != 1 || m.store.Revision() != 2+RevisionBump {
+		if m.store.Keys() != 1 || m.store.Revision() != 2+restoreplan.RevisionBump {
 			t.Errorf("%s: %d keys at revision %d", name, m.store.Keys(), m.store.Revision())
 		}
 	}

@@ -2,27 +2,12 @@ package restore
 
 import (
 	"fmt"
-	"time"
+
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 )
 
-const (
-	// RevisionBump is the step by which a recovery increases the revision. Half of it exceeds the
-	// revisions that a cluster can have used without a record, so that clients never see one
-	// revision with two meanings.
-	RevisionBump = 1_000_000_000
-	// MaxRevision limits a bumped revision, so that later writes cannot overflow it.
-	MaxRevision = 1 << 62
-)
-
-// clockRevisionsPerMillisecond is the average rate of writes that ClockRevision stays ahead of. It
-// keeps revisions within 14 digits until 2056; Lua clients such as APISIX round longer numbers.
-const clockRevisionsPerMillisecond = 100
-
-// ClockRevision returns a revision for a restore that may have no record of the earlier ones.
-func ClockRevision(now time.Time) int64 {
-	epoch := time.Date(2025, time.January, 1, 0, 0, 0, 0, time.UTC)
-	return now.Sub(epoch).Milliseconds() * clockRevisionsPerMillisecond
-}
+// MaxRevision limits a bumped revision, so that later writes cannot overflow it.
+const MaxRevision = 1 << 62
 
 // Revisions selects the revision at which a store resumes. The zero value selects a safe one.
 type Revisions struct {
@@ -44,7 +29,8 @@ func (r Revisions) next(restored, highest int64) (int64, error) {
 		bump = r.Start - restored
 	} else if !r.Exact {
 		used := max(min(highest, MaxRevision)-restored, 0)
-		bump = ((used+RevisionBump/2)/RevisionBump + 1) * RevisionBump
+		const step = restoreplan.RevisionBump
+		bump = ((used+step/2)/step + 1) * step
 		bump = max(bump, r.AtLeast-restored)
 	}
 	if bump > 0 && bump > MaxRevision-restored {

@@ -3,6 +3,8 @@ package restore
 import (
 	"testing"
 	"time"
+
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 )
 
 // TestRevisionBump checks that the bump exceeds any revision that clients may have seen, in the old
@@ -13,13 +15,13 @@ func TestRevisionBump(t *testing.T) {
 		highest int64
 		want    int64
 	}{
-		{17, 17, RevisionBump},
-		{17, RevisionBump / 10, RevisionBump},
-		{17, 6_000_000_000, 7 * RevisionBump}, // a week of heavy writes
+		{17, 17, restoreplan.RevisionBump},
+		{17, restoreplan.RevisionBump / 10, restoreplan.RevisionBump},
+		{17, 6_000_000_000, 7 * restoreplan.RevisionBump}, // a week of heavy writes
 		// restoring again, to a point before an earlier restore
-		{17, 25 + RevisionBump, 2 * RevisionBump},
-		{17 + RevisionBump, 25 + RevisionBump, RevisionBump},
-		{17 + RevisionBump, 25, RevisionBump},
+		{17, 25 + restoreplan.RevisionBump, 2 * restoreplan.RevisionBump},
+		{17 + restoreplan.RevisionBump, 25 + restoreplan.RevisionBump, restoreplan.RevisionBump},
+		{17 + restoreplan.RevisionBump, 25, restoreplan.RevisionBump},
 	} {
 		if got, err := (Revisions{}).next(c.from, c.highest); got != c.from+c.want || err != nil {
 			t.Errorf("from %d with highest revision %d: got %d, %v; want a bump of %d", c.from,
@@ -37,13 +39,13 @@ func TestRevisionBump(t *testing.T) {
 func TestClockRevision(t *testing.T) {
 	next := func(restored int64, year, second int) int64 {
 		now := time.Date(year, 1, 1, 0, 0, second, 0, time.UTC)
-		revision, _ := Revisions{Start: ClockRevision(now)}.next(restored, restored)
+		revision, _ := Revisions{Start: restoreplan.ClockRevision(now)}.next(restored, restored)
 		return revision
 	}
 	if first, second := next(17, 2056, 0), next(5, 2056, 1); second-first != 1e5 || second >= 1e14 {
 		t.Errorf("restores that are a second apart resume at %d and %d", first, second)
 	}
-	if got := next(17, 1970, 0); got != 17+RevisionBump {
+	if got := next(17, 1970, 0); got != 17+restoreplan.RevisionBump {
 		t.Errorf("with an unset clock, the store resumes at %d", got)
 	}
 }

@@ -5,13 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strconv"
-	"strings"
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/util/textutil"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 )
 
 // Salvage is like Directory, for a member with a corrupt database, a corrupt Raft log, or both. It
@@ -23,19 +21,6 @@ type Salvage struct {
 	Founders []store.Member
 	// Progress, if set, receives the number of bytes read and their total.
 	Progress func(done, all int64)
-}
-
-// Salvaged lists what a Salvage has lost or may have lost. Keys are quoted as in Go, because they
-// need not be text.
-type Salvaged struct {
-	Files []string `json:"corrupt_files"`
-	// Lost lists the keys whose current values are unreadable. They are absent from the result.
-	Lost []string `json:"lost_keys"`
-	// Uncertain is the last revision at which a key of unknown name may have changed, or 0.
-	// Doubtful lists the keys that have not been written since.
-	Uncertain int64    `json:"uncertain_revision,omitempty"`
-	Doubtful  []string `json:"possibly_outdated_keys"`
-	Notes     []string `json:"notes,omitempty"`
 }
 
 // Load implements Source.
@@ -68,7 +53,7 @@ func (s Salvage) Load(ctx context.Context, opts store.Options) (*Loaded, error) 
 			return nil, fmt.Errorf("failed to rebuild the database from the Raft log: %w", err)
 		}
 	}
-	l := &Loaded{Cluster: id.Cluster, Salvaged: &Salvaged{Files: found.Files}}
+	l := &Loaded{Cluster: id.Cluster, Salvaged: &restoreplan.Salvaged{Files: found.Files}}
 	if l.Store, err = store.Open(opts); err != nil {
 		return nil, err
 	}
@@ -99,41 +84,4 @@ func quoteAll(keys []string) []string {
 		quoted[i] = strconv.Quote(key)
 	}
 	return quoted
-}
-
-// maxPrintedKeys limits each list of keys in a printed plan.
-const maxPrintedKeys = 50
-
-// Print prints the losses of the named store. It prints nothing if s is nil.
-func (s *Salvaged) Print(out io.Writer, name string) {
-	if s == nil {
-		return
-	}
-	list := func(keys []string) {
-		for _, key := range keys[:min(len(keys), maxPrintedKeys)] {
-			fmt.Fprintf(out, "    %s\n", key)
-		}
-		if more := len(keys) - maxPrintedKeys; more > 0 {
-			fmt.Fprintf(out, "    and %d more, which -o json lists\n", more)
-		}
-	}
-	fmt.Fprintf(out, "- %s is salvaged from corrupt files.\n", name)
-	if len(s.Files) > 0 {
-		fmt.Fprintf(out, "- Unreadable in part or in full: %s.\n", strings.Join(s.Files, ", "))
-	}
-	if len(s.Lost) > 0 {
-		fmt.Fprintf(out, "- LOST, and left out: %s.\n", textutil.Pluralize(len(s.Lost), "key"))
-		list(s.Lost)
-	}
-	if s.Uncertain > 0 {
-		fmt.Fprintf(out, "- MAY BE LOST: changes to unknown keys. Keys may be missing, and %s "+
-			"with a mod revision up to %d may be outdated or deleted.\n",
-			textutil.Pluralize(len(s.Doubtful), "key"), s.Uncertain)
-		list(s.Doubtful)
-	} else if len(s.Lost) == 0 {
-		fmt.Fprintln(out, "- No current value is lost.")
-	}
-	for _, note := range s.Notes {
-		fmt.Fprintf(out, "- %s\n", note)
-	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/disk"
 )
 
@@ -63,7 +64,7 @@ func TestSalvageReportsWhatTheLogCannotReplace(t *testing.T) {
 		if c.founders {
 			source.Founders = founders
 		}
-		j := &Job{Plan: NewPlan(), Source: source}
+		j := &Job{Plan: restoreplan.New(), Source: source}
 		if err := j.DryRun(t.Context(), options(fs, "new")); (err != nil) != (c.want == "") {
 			t.Fatalf("%+v: error %v", c, err)
 		} else if err != nil {

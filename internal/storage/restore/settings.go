@@ -149,7 +149,7 @@ func (j *Job) readEvidence(ctx context.Context, opts store.Options) (all []later
 	for _, other := range j.Later {
 		found, err := other.latestAuth(ctx, opts)
 		if found.reachedErr != nil {
-			j.Plan.warnUnknownRevision(found.path, found.reachedErr)
+			warnUnknownRevision(j.Plan, found.path, found.reachedErr)
 		}
 		if err != nil {
 			j.Plan.Warn("%s", unknownChanges(err))

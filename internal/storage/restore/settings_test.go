@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/auth"
 	"github.com/kvorum/kvorum/internal/kv/store"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 )
 
 func TestReopenedAccess(t *testing.T) {
@@ -47,7 +48,7 @@ func (lostUsers) latestAuth(context.Context, store.Options) (laterAuth, error) {
 }
 
 func TestUnreadableUsersDoNotHideTheRevision(t *testing.T) {
-	j := &Job{Plan: NewPlan(), Later: []Evidence{lostUsers{}}}
+	j := &Job{Plan: restoreplan.New(), Later: []Evidence{lostUsers{}}}
 	opts := options(vfs.NewMem(), "new")
 	must(t, opts.FS.MkdirAll(opts.Dir, 0o700))
 	got, err := j.readEvidence(t.Context(), opts)
@@ -83,12 +84,12 @@ func TestUnreadableCopyCausesAWarning(t *testing.T) {
 			{m.DataDir, "MANIFEST", true, false},
 			{m.DataDir, "CURRENT", true, true},
 		} {
-			fs, givenUp := deniedFS{m.Store.FS, c.denied}, NewPlan()
-			givenUp.GiveUp(new(Store), fs, c.dir)
-			j := &Job{Plan: NewPlan(), Later: []Evidence{Directory{Path: c.dir}}}
+			fs, givenUp := deniedFS{m.Store.FS, c.denied}, restoreplan.New()
+			GiveUp(givenUp, new(restoreplan.Store), fs, c.dir)
+			j := &Job{Plan: restoreplan.New(), Later: []Evidence{Directory{Path: c.dir}}}
 			_, err := j.readEvidence(t.Context(), options(fs, "new"))
 			must(t, err)
-			for _, p := range []*Plan{givenUp, j.Plan} {
+			for _, p := range []*restoreplan.Plan{givenUp, j.Plan} {
 				got := strings.Join(p.Warnings, "\n")
 				if strings.Contains(got, "read the revision") != c.revision ||
 					strings.Contains(got, "users") != c.users {

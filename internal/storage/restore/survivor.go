@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/internal/util/terminal"
@@ -81,8 +82,8 @@ func (s Survivor) Recover(ctx context.Context, j *Job) (kept string, err error) 
 		return "", err
 	}
 	j.Member, id.Name = id.Member, cmp.Or(id.Name, s.Name)
-	if j.Plan.Stores[0].Action != Restore {
-		return "", j.Plan.CreateClusters(ctx, dir.ClustersPath())
+	if j.Plan.Stores[0].Action != restoreplan.Restore {
+		return "", CreateClusters(ctx, j.Plan, dir.ClustersPath())
 	}
 	if err := errors.Join(dir.RemoveRecoveryLeftovers(), fs.MkdirAll(scratch, 0o700)); err != nil {
 		return "", err

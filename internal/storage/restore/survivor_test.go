@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/kv/store"
 	"github.com/kvorum/kvorum/internal/storage/datadir"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 )
 
 // fullFS reports that freeBytes are left.
@@ -54,7 +55,8 @@ func TestRecoveryWithoutSpaceLeavesNoCopy(t *testing.T) {
 	small := &fullFS{FS: m.Store.FS, freeBytes: 1 << 30}
 	s := Survivor{DataDir: m.DataDir, Store: options(small, m.DataDir)}
 	source := Directory{Path: m.DataDir}
-	_, err := s.Recover(t.Context(), &Job{Plan: NewPlan(), Source: shrinkingSource{source, small}})
+	_, err := s.Recover(t.Context(),
+		&Job{Plan: restoreplan.New(), Source: shrinkingSource{source, small}})
 	if err == nil || !strings.Contains(err.Error(), "run the command again") {
 		t.Fatalf("got %v", err)
 	}
@@ -65,7 +67,7 @@ func TestRecoveryWithoutSpaceLeavesNoCopy(t *testing.T) {
 		t.Errorf("the failed recovery has left %v", names)
 	}
 	small.freeBytes = 1 << 30
-	_, err = s.Recover(t.Context(), &Job{Plan: NewPlan(), Source: source})
+	_, err = s.Recover(t.Context(), &Job{Plan: restoreplan.New(), Source: source})
 	must(t, err)
 	m.open()
 	if m.store.Keys() != 1 {

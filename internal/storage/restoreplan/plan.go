@@ -1,4 +1,4 @@
-package restore
+package restoreplan
 
 import (
 	"cmp"
@@ -6,21 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/kvorum/kvorum/internal/kv/store"
-	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 )
 
-// Plan describes a recovery: what comes back, what does not, and what is fenced. A Job updates it,
-// so that it describes the result afterward.
+// Plan describes a recovery: what comes back, what does not, and what is fenced. A restore.Job
+// updates it, so that it describes the result afterward.
 type Plan struct {
 	// Stores has the root, followed by the logical clusters, or only one logical cluster.
 	Stores []*Store `json:"stores"`
@@ -34,7 +29,7 @@ type Plan struct {
 
 	// Reservations record the logical clusters and the drains that the backup lacks, on this
 	// machine.
-	Reservations []func(fs vfs.FS, clustersDir string) error `json:"-"`
+	Reservations []func(clustersDir string) error `json:"-"`
 }
 
 // Action is what a recovery does with a store.
@@ -90,49 +85,13 @@ type Contents struct {
 	Auth   bool `json:"authentication"`
 }
 
-// NewPlan returns the plan of a recovery of the root.
-func NewPlan() *Plan { return &Plan{Stores: []*Store{{Name: RootName, Action: Restore}}} }
+// New returns the plan of a recovery of the root.
+func New() *Plan { return &Plan{Stores: []*Store{{Name: RootName, Action: Restore}}} }
 
 // Add adds a store to the plan.
 func (p *Plan) Add(name string, a Action, reason string) *Store {
 	p.Stores = append(p.Stores, &Store{Name: name, Action: a, Reason: reason})
 	return p.Stores[len(p.Stores)-1]
-}
-
-// GiveUp records what is lost with the copy of s in a stopped member's data directory. It reads
-// only metadata, and accepts a corrupt copy.
-func (p *Plan) GiveUp(s *Store, fs vfs.FS, dir string) {
-	opts, extent := store.Options{FS: fs, Dir: datadir.StatePath(fs, dir)}, "an unknown revision"
-	hasDatabase := !datadir.LacksDatabase(fs, dir)
-	if own, err := store.InspectCorrupt(opts); err == nil && own.Position.Index > 0 {
-		extent = fmt.Sprintf("revision %d or later", own.Revision)
-		p.checkRevision(s, own.Revision, "restart the clients of "+s.Name)
-	} else if err != nil && hasDatabase {
-		p.warnUnknownRevision(dir, err)
-	}
-	loss := fmt.Sprintf("%s: this machine gives up its copy, at %s", s.Name, extent)
-	const remedy = "check that revoked access stays revoked"
-	if table, err := store.ReadAuthCopy(opts); table.Enabled {
-		loss += ", with its users and roles: " + remedy
-	} else if err != nil && !errors.Is(err, os.ErrNotExist) { // absent before release 0.4.0
-		p.Warn("failed to read the users and roles in %s (%s): %s", dir,
-			textutil.OneLine(err.Error()), remedy)
-	}
-	p.Losses = append(p.Losses, loss+".")
-}
-
-// warnUnknownRevision takes the place of checkRevision for a copy that is unreadable.
-func (p *Plan) warnUnknownRevision(dir string, err error) {
-	p.Warn("failed to read the revision of the copy in %s (%s): its clients may have seen later "+
-		"revisions, so restart them", dir, textutil.OneLine(err.Error()))
-}
-
-// checkRevision warns if a store resumes below a revision that its clients may have seen.
-func (p *Plan) checkRevision(s *Store, reached int64, remedy string) {
-	if s.NextRevision != 0 && s.NextRevision < reached {
-		p.Warn("the old cluster reached revision %d, so its clients can miss changes and fencing "+
-			"tokens go backward; %s", reached, remedy)
-	}
 }
 
 // Warn adds a warning, unless the plan already has it.
@@ -145,27 +104,6 @@ func appendNew(list []string, text string) []string {
 		return list
 	}
 	return append(list, text)
-}
-
-// CreateClusters restores the logical clusters. The failure of one does not stop the others; it
-// changes its action to Fail.
-func (p *Plan) CreateClusters(ctx context.Context, clustersDir string) error {
-	for _, s := range p.Stores[1:] {
-		if s.Action != Restore {
-			continue
-		}
-		if err := s.Create(ctx, clustersDir); ctx.Err() != nil {
-			return context.Cause(ctx)
-		} else if err != nil {
-			s.Action, s.Reason = Fail, textutil.OneLine(err.Error())
-		}
-	}
-	for _, reserve := range p.Reservations {
-		if err := reserve(vfs.Default, clustersDir); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // Names returns the names of the logical clusters with the given action.

@@ -57,7 +57,7 @@ var waits = map[Kind]string{
 }
 
 // WaitedFor describes what the request waited for, as far as this member has seen it. The causes in
-// the whole cluster are in monitor.Latency.
+// the whole cluster are in latency.Latency.
 func (r Request) WaitedFor() string {
 	isLeaderless := func(b TimeBreakdown) bool { return b.Kind == Leaderless }
 	inDatabase := r.Agreed < r.Took/2

@@ -5,22 +5,23 @@ import (
 
 	"github.com/kvorum/kvorum/internal/member"
 	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/replica/archive"
 )
 
 // Restore runs a job that creates the data directory of cfg.
-func Restore(ctx context.Context, cfg member.Config, j *restore.Job) (*restore.Store, error) {
+func Restore(ctx context.Context, cfg member.Config, j *restore.Job) (*restoreplan.Store, error) {
 	target, err := member.RestoreTarget(cfg)
 	if err != nil {
 		return nil, err
 	}
-	j.Plan = restore.NewPlan()
+	j.Plan = restoreplan.New()
 	return j.Plan.Stores[0], target.Create(ctx, j)
 }
 
 // ArchiveResult describes a restore from an archive.
 type ArchiveResult struct {
-	*restore.Store
+	*restoreplan.Store
 	*archive.Restored
 }
 

@@ -10,7 +10,7 @@ import (
 // layers lists the directories of internal/ from bottom to top. A package may import packages of
 // its own layer and of the layers before it.
 var layers = []string{
-	"util", "raft", "kv", "cluster", "storage", "member", "telemetry", "ops", "api",
+	"util", "raft", "kv", "cluster", "storage", "ops", "member", "telemetry", "api",
 	"lifecycle", "feature", "node", "recovery", "hammer", "cli", "testutil",
 }
 
@@ -177,6 +177,22 @@ func TestLibrariesDoNotLinkTheServer(t *testing.T) {
 		if !visited[library] {
 			t.Errorf("the library %s does not exist", library)
 		}
+	}
+}
+
+// TestClientsDoNotLinkTheServer checks the dependencies that testdata/deps lists for kvorumctl, so
+// that regenerating the list cannot accept these.
+func TestClientsDoNotLinkTheServer(t *testing.T) {
+	deps := strings.Fields(readFile(t, "testdata/deps/cmd-kvorumctl.txt"))
+	for _, dep := range deps {
+		if within(dep, "./internal/member", "./internal/kv/store", "./internal/node",
+			"github.com/cockroachdb", "github.com/aws", "github.com/prometheus", "filippo.io/age",
+			"go.opentelemetry.io") {
+			t.Errorf("kvorumctl depends on %s: move what it needs to a package of its own", dep)
+		}
+	}
+	if !slices.Contains(deps, "./internal/cli/keycmd") {
+		t.Errorf("the list has an unexpected format: %q", deps)
 	}
 }
 

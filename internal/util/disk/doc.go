@@ -43,7 +43,4 @@
 // would hide corruption on the disk, and a scrub through the cache would evict the data in use.
 // Where direct I/O is not available, it uses ordinary reads. For a salvage, Readable reads around
 // the pages that a disk has lost.
-//
-// Resolve makes relative paths independent of the working directory. A library resolves the paths
-// of its configuration when it opens, because the program may call os.Chdir later.
 package disk

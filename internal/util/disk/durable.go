@@ -6,11 +6,10 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kvorum/kvorum/internal/util/diskerr"
+	"github.com/kvorum/kvorum/internal/util/osfile"
 )
 
 // NewSuffix is the suffix of the temporary file that Replace writes. A crash can leave that file
@@ -76,16 +75,9 @@ func MakeDir(fs vfs.FS, path string) error {
 // SyncAbove makes an existing directory durable by syncing each parent that path names. The process
 // that created them may not have synced them.
 func SyncAbove(fs vfs.FS, path string) error {
-	for path = fs.PathJoin(path); fs.PathDir(path) != path; path = fs.PathDir(path) {
-		// The parent of a mount point may be unreadable, or on a file system that does not support
-		// fsync.
-		err := SyncDir(fs, fs.PathDir(path))
-		if err != nil && diskerr.Of(err) != diskerr.Denied && !errors.Is(err, syscall.EINVAL) &&
-			!errors.Is(err, errors.ErrUnsupported) {
-			return err
-		}
-	}
-	return nil
+	return osfile.SyncAbove(fs.PathJoin(path), fs.PathDir, func(dir string) error {
+		return SyncDir(fs, dir)
+	})
 }
 
 // SyncDir makes the creations, renames and removals in a directory durable. An empty path means the

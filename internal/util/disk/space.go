@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvorum/kvorum/internal/util/osfile"
 )
 
 // Usage returns the size and the free space of the file system that holds path. After an error,
@@ -17,7 +19,7 @@ func Usage(fs vfs.FS, path string) (vfs.DiskUsage, error) {
 	if usage.TotalBytes == 0 && usage.AvailBytes == 0 {
 		return usage, fmt.Errorf("the file system of %s reports no size", path)
 	}
-	freeBytes := privilegedFreeBytes(path, usage)
+	freeBytes := osfile.PrivilegedFreeBytes(path, osfile.Usage(usage))
 	if freeBytes > usage.AvailBytes && vfs.Root(fs) == vfs.Default {
 		usage.AvailBytes = freeBytes
 	}

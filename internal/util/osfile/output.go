@@ -1,4 +1,4 @@
-package disk
+package osfile
 
 import (
 	"cmp"
@@ -10,8 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 )
@@ -112,7 +110,7 @@ func replaceOutput(
 	if err != nil {
 		return err
 	}
-	return Rename(vfs.Default, temp, path)
+	return Rename(temp, path)
 }
 
 // overwriteWhenComplete writes a file that cannot be replaced. It must not change if write fails.

@@ -1,4 +1,4 @@
-package disk
+package osfile
 
 import (
 	"fmt"
@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -18,10 +17,10 @@ const (
 	ext4OwnBlocks = 4096
 )
 
-// privilegedFreeBytes returns the free space including the blocks that ext2, ext3 and ext4 reserve
+// PrivilegedFreeBytes returns the free space including the blocks that ext2, ext3 and ext4 reserve
 // for root, or 0 if this process cannot write them. On other file systems, such as btrfs, no user
 // can write the blocks that are free but not available.
-func privilegedFreeBytes(path string, usage vfs.DiskUsage) uint64 {
+func PrivilegedFreeBytes(path string, usage Usage) uint64 {
 	freeBytes := usage.TotalBytes - usage.UsedBytes
 	if freeBytes <= usage.AvailBytes || !isHostRoot() {
 		return 0
@@ -83,3 +82,6 @@ var isHostRoot = sync.OnceValue(func() bool {
 	mapsAllUsers := slices.Equal(strings.Fields(string(users)), []string{"0", "0", "4294967295"})
 	return os.Geteuid() == 0 && err == nil && mapsAllUsers
 })
+
+// blockBytes returns the unit of the counts in s. Bsize can be larger, as on Docker Desktop.
+func blockBytes(s *unix.Statfs_t) uint64 { return uint64(s.Frsize) }

@@ -1,7 +1,6 @@
 //go:build !linux
 
-package disk
+package osfile
 
-import "github.com/cockroachdb/pebble/v2/vfs"
-
-func privilegedFreeBytes(string, vfs.DiskUsage) uint64 { return 0 }
+// PrivilegedFreeBytes returns 0, because only Linux reserves blocks that this package knows of.
+func PrivilegedFreeBytes(string, Usage) uint64 { return 0 }

@@ -1,10 +1,8 @@
-package disk
+package osfile
 
 import (
 	"os"
 	"path/filepath"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // Resolve returns the absolute form of a path. An empty path stays empty.
@@ -31,13 +29,4 @@ func Resolve(path string) string {
 		return path
 	}
 	return filepath.Join(dir, path)
-}
-
-// ResolveIn is like Resolve for a path in fs. Only the system's file system has a working
-// directory.
-func ResolveIn(fs vfs.FS, path string) string {
-	if vfs.Root(fs) != vfs.Default {
-		return path
-	}
-	return Resolve(path)
 }

@@ -2,9 +2,9 @@ package usage
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/kvorum/kvorum/internal/util/diskerr"
+	"github.com/kvorum/kvorum/internal/util/progname"
 )
 
 // Error is a usage error: the user can fix it by changing a flag, an argument or a file.
@@ -18,7 +18,7 @@ func (e *Error) Unwrap() error { return e.Err }
 
 // Errorf is like fmt.Errorf, but returns an *Error.
 func Errorf(format string, args ...any) error {
-	return &Error{fmt.Errorf(format, args...)}
+	return &Error{progname.Errorf(format, args...)}
 }
 
 // Is reports whether err is a usage error. An Error is none if its cause is a full or failing disk:

@@ -1,32 +1,28 @@
-package cdc
+package backfill
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/kvorum/kvorum/internal/cli/keycmd/cdc"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
 	"github.com/kvorum/kvorum/internal/util/terminal"
-	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/replica/archive"
 	archiveat "github.com/kvorum/kvorum/replica/archive/place"
 )
 
 const (
-	// archiveKeyVariable is the environment variable for --archive-key. Members use the same one.
-	archiveKeyVariable = "KVORUM_ARCHIVE_KEY"
+	// retryDelay and maxBackoff limit the delay after a failed read.
+	retryDelay, maxBackoff = 500 * time.Millisecond, 30 * time.Second
 	// archiveStallTimeout is how long to wait for an archive that lacks the compacted revisions and
 	// makes no progress. Members consider an archive abandoned after the same time.
 	archiveStallTimeout = 30 * time.Second
@@ -34,29 +30,33 @@ const (
 	archiveNoticeDelay = 5 * time.Second
 )
 
-// openArchive opens the archive specified by the flags. It returns nil if there is none.
-func (f *Flags) openArchive() (archive.Store, error) {
-	if f.Archive == "" {
-		if f.ArchiveKey != "" {
-			return nil, usage.Errorf("--archive-key requires --archive")
-		}
-		return nil, nil
+// Open opens the archive at a location. keyFile is "" if it is not encrypted.
+func Open(location, keyFile string) (cdc.Archive, error) {
+	from, err := archiveat.Open(location, keyFile, false)
+	return store{from}, err
+}
+
+// store implements cdc.Archive.
+type store struct{ archive archive.Store }
+
+func (a store) CheckKey(ctx context.Context) error {
+	if _, err := archive.Load(ctx, a.archive); errors.Is(err, archive.ErrKey) {
+		return err
 	}
-	key := cmp.Or(f.ArchiveKey, os.Getenv(archiveKeyVariable))
-	from, err := archiveat.Open(f.Archive, key, false)
-	if err != nil {
-		return nil, usage.Errorf("--archive: %w", err)
-	}
-	return from, nil
+	return nil
+}
+
+// source is the archive during one call of Emit.
+type source struct {
+	store
+	cdc.Feed
 }
 
 // errNoTempDir is a permanent local failure that prevents reading the archive.
 var errNoTempDir = errors.New("cannot create a temporary directory")
 
-// emitArchived emits compacted changes from the archive, and retries transient read errors
-// indefinitely. It returns false if the changes are missing or corrupt, because a retry would not
-// help. An error requires action by the user.
-func (s *source) emitArchived(ctx context.Context, compacted int64) (bool, error) {
+func (a store) Emit(ctx context.Context, feed cdc.Feed, compacted int64) (bool, error) {
+	s := source{a, feed}
 	missing := false
 	backoff := wait.Backoff{Min: retryDelay, Max: maxBackoff}
 	for {
@@ -73,20 +73,20 @@ func (s *source) emitArchived(ctx context.Context, compacted int64) (bool, error
 		missing = errors.Is(err, archive.ErrNotExist)
 		if errors.Is(err, archive.ErrNoSuchState) || errors.Is(err, archive.ErrDamaged) ||
 			missing && wasMissing {
-			s.note("%v", err)
+			s.Note("%v", err)
 			return false, nil
 		}
 		pause := backoff.Next()
-		s.note("%v; retrying in %v", err, pause)
+		s.Note("%v; retrying in %v", err, pause)
 		if !wait.For(ctx, pause) {
 			return true, nil
 		}
 	}
 }
 
-// replayArchive emits changes from the archive, from s.next up to the next restore or gap, or else
+// replayArchive emits changes from the archive, from s.Next up to the next restore or gap, or else
 // up to at least the compaction revision, whose previous values are also gone from the cluster. If
-// the archive lacks s.next, its next base snapshot is emitted first as a full state. Progress made
+// the archive lacks s.Next, its next base snapshot is emitted first as a full state. Progress made
 // before an error is kept.
 func (s *source) replayArchive(ctx context.Context, compacted int64) error {
 	c, err := s.awaitArchive(ctx, compacted, func() (*archive.Catalog, error) {
@@ -103,51 +103,37 @@ func (s *source) replayArchive(ctx context.Context, compacted int64) error {
 		return fmt.Errorf("failed to read the archive: %w: set TMPDIR to another directory", err)
 	}
 	defer os.RemoveAll(dir)
-	s.note("changes from revision %d onward have been compacted; reading them from the archive",
-		s.next)
+	s.Note("changes from revision %d onward have been compacted; reading them from the archive",
+		s.Next())
 	past := restore.History{
 		Archive: s.archive, Catalog: c, FS: vfs.Default, Dir: filepath.Join(dir, "state"),
 		Fatal: func(err error) { // may be called with locks held that are never released
 			_ = os.RemoveAll(dir)
-			s.note("%v: free disk space in %s, or set TMPDIR to another directory", err,
+			s.Note("%v: free disk space in %s, or set TMPDIR to another directory", err,
 				os.TempDir())
 			os.Exit(1)
 		},
 		OnSkipped: func(why string) {
-			s.note("%s; using the previous base snapshot and the log that follows it", why)
+			s.Note("%s; using the previous base snapshot and the log that follows it", why)
 		},
 		OnSnapshot: func(begin int64, isOldest bool, read restore.RangeFunc) error {
 			where := "starts"
 			if !isOldest {
 				where = "continues after a restore or a gap"
 			}
-			s.note("the archive %s at revision %d; sending the full state at that revision, "+
+			s.Note("the archive %s at revision %d; sending the full state at that revision, "+
 				"followed by all later changes", where, begin)
-			return s.emitStateFrom(ctx, compactedReason,
-				func(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-					resp, err := read(ctx, r)
-					if err == nil {
-						resp.Header.ClusterId = s.cluster
-					}
-					return resp, err
-				})
+			return s.State(ctx, read)
 		},
 	}
 	progress := func(done, all int64) {
-		s.show("%s of %s read from the archive", terminal.Size(done), terminal.Size(all))
+		s.Show("%s of %s read from the archive", terminal.Size(done), terminal.Size(all))
 	}
-	next, err := past.Changes(ctx, s.next, progress, func(events []*mvccpb.Event) error {
-		upTo := events[len(events)-1].Kv.ModRevision
-		events = slices.DeleteFunc(events,
-			func(e *mvccpb.Event) bool { return !s.inRange(e.Kv.Key) })
-		if len(events) > 0 {
-			return s.emitEvents(ctx, events)
-		}
-		s.next = upTo + 1
-		return s.emitProgress(ctx, upTo)
+	next, err := past.Changes(ctx, s.Next(), progress, func(events []*mvccpb.Event) error {
+		return s.Events(ctx, events)
 	})
 	if err == nil {
-		s.next = max(s.next, next)
+		s.SkipTo(next)
 	}
 	return err
 }
@@ -167,10 +153,10 @@ func (s *source) awaitArchive(
 			return nil, err
 		}
 		if last := c.Last(); last != nil {
-			if last.Group != s.clusterID() {
+			if last.Group != s.ClusterID {
 				return nil, fmt.Errorf("%w: the archive belongs to cluster %s, not to this "+
 					"cluster (%s)",
-					archive.ErrNoSuchState, last.Group, s.clusterID())
+					archive.ErrNoSuchState, last.Group, s.ClusterID)
 			}
 			if int64(last.Until.Label) >= revision {
 				return c, nil
@@ -189,7 +175,7 @@ func (s *source) awaitArchive(
 		}
 		if !notified && time.Since(began) > archiveNoticeDelay {
 			notified = true
-			s.note("waiting for the archive to catch up: it ends at revision %d, but revision %d "+
+			s.Note("waiting for the archive to catch up: it ends at revision %d, but revision %d "+
 				"is required", until.Label,
 				revision)
 		}
@@ -197,10 +183,4 @@ func (s *source) awaitArchive(
 			return nil, ctx.Err()
 		}
 	}
-}
-
-// inRange reports whether key is in the watched range.
-func (s *source) inRange(key []byte) bool {
-	toEnd := len(s.end) == 1 && s.end[0] == 0
-	return bytes.Compare(key, s.key) >= 0 && (toEnd || bytes.Compare(key, s.end) < 0)
 }

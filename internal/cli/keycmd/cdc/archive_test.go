@@ -7,9 +7,9 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"filippo.io/age"
@@ -19,8 +19,10 @@ import (
 	"github.com/kvorum/kvorum/internal/node"
 	"github.com/kvorum/kvorum/replica/archive"
 	archiveat "github.com/kvorum/kvorum/replica/archive/place"
-	"github.com/kvorum/kvorum/replica/group"
 )
+
+// OpenArchive is backfill.Open, whose package imports this one; see backfill_test.go.
+var OpenArchive func(location, keyFile string) (Archive, error)
 
 // baseWritten is a log handler that signals when the archive has a base snapshot.
 type baseWritten struct {
@@ -169,7 +171,7 @@ func TestCompactedChangesFromArchive(t *testing.T) {
 	}
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
 	r = c.run(Flags{To: Stdout, From: 1, Archive: location})
-	if err := <-r.ended; !errors.Is(err, errNoTempDir) {
+	if err := <-r.ended; err == nil || !strings.Contains(err.Error(), "set TMPDIR") {
 		t.Errorf("without a temporary directory: %v", err)
 	}
 	t.Setenv("TMPDIR", "")
@@ -202,42 +204,6 @@ func corruptLogs(t *testing.T, location string) {
 		b[len(b)/2] ^= 1
 		must(t, os.WriteFile(path, b, 0o600))
 	}
-}
-
-// TestAwaitArchiveWhileItProgresses checks that the feed waits for an archive that is catching up
-// after a long outage, instead of sending the full state.
-func TestAwaitArchiveWhileItProgresses(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var notes int
-		s := &source{cluster: 7, note: func(string, ...any) { notes++ }}
-		h := &archive.History{Group: "7", Bases: make([]archive.Base, 1)}
-		c, began := &archive.Catalog{Histories: []*archive.History{h}, Objects: 1}, time.Now()
-		poll := func() (*archive.Catalog, error) {
-			step := min(uint64(time.Since(began)/(archiveStallTimeout-archiveNoticeDelay)), 100)
-			h.Until = archive.Mark{Index: group.Index(step), Label: step}
-			return c, nil
-		}
-		got, err := s.awaitArchive(t.Context(), 100, poll)
-		if err != nil || got != c || notes != 1 {
-			t.Errorf("%v, %v, and %d notes", got, err, notes)
-		}
-		began = time.Now().Add(-time.Hour)
-		stands := time.Now()
-		_, err = s.awaitArchive(t.Context(), 101, poll)
-		if took := time.Since(stands); !errors.Is(err, archive.ErrNoSuchState) ||
-			took < archiveStallTimeout || took > 2*archiveStallTimeout {
-			t.Errorf("stalled archive: %v after %v", err, took)
-		}
-		h.Group = "8"
-		if _, err := s.awaitArchive(t.Context(), 1, poll); !errors.Is(err, archive.ErrNoSuchState) {
-			t.Errorf("another cluster's archive: %v", err)
-		}
-		none := func() (*archive.Catalog, error) { return &archive.Catalog{}, nil }
-		if _, err := s.awaitArchive(t.Context(), 1, none); err == nil ||
-			errors.Is(err, archive.ErrNoSuchState) {
-			t.Errorf("empty archive: %v", err)
-		}
-	})
 }
 
 // TestArchiveThatStartsLater checks that changes from before the archive's start are replaced by

@@ -16,11 +16,11 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/session"
 	"github.com/kvorum/kvorum/internal/util/flagcheck"
+	"github.com/kvorum/kvorum/internal/util/progname"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/util/wait"
-	"github.com/kvorum/kvorum/replica/archive"
 )
 
 // Flags selects the changes to deliver and their destination.
@@ -49,6 +49,8 @@ type Flags struct {
 	// Archive is the location of the cluster's archive, or "" if there is none. ArchiveKey is the
 	// file that contains its encryption key.
 	Archive, ArchiveKey string
+	// OpenArchive is nil in a program that cannot read archives, which then lacks those flags.
+	OpenArchive func(location, keyFile string) (Archive, error)
 }
 
 // Add registers the flags.
@@ -75,12 +77,10 @@ func (f *Flags) Add(flags *pflag.FlagSet) {
 		"additional HTTP header as 'Name: value'; repeatable; use --header-file for secrets")
 	flags.StringVar(&f.HeaderFile, "header-file", "",
 		"file with one 'Name: value' HTTP header per line, read before every request")
-	flags.StringVar(&f.Archive, "archive", "",
-		"location of the cluster's archive (the members' --archive), from which compacted "+
-			"changes are read")
-	flags.StringVar(&f.ArchiveKey, "archive-key", "",
-		"file that contains the key of an encrypted archive (default $"+archiveKeyVariable+")")
-	flagcheck.MarkPath(flags, "header-file", "archive", "archive-key")
+	flagcheck.MarkPath(flags, "header-file")
+	if f.OpenArchive != nil {
+		f.addArchive(flags)
+	}
 }
 
 func (f *Flags) check() error {
@@ -118,7 +118,7 @@ type delivery struct {
 	timeout time.Duration
 	out     io.Writer
 	errOut  io.Writer
-	archive archive.Store // nil if there is no archive
+	archive Archive // nil if there is no archive
 	// stopping is closed when the context of Run is canceled.
 	stopping <-chan struct{}
 
@@ -178,7 +178,7 @@ func (d *delivery) note(format string, args ...any) {
 	d.showMu.Lock()
 	defer d.showMu.Unlock()
 	d.shown.End()
-	fmt.Fprintln(d.errOut, "kvorum: "+textutil.OneLine(fmt.Sprintf(format, args...)))
+	fmt.Fprintln(d.errOut, progname.Name()+": "+textutil.OneLine(fmt.Sprintf(format, args...)))
 }
 
 // clear erases the progress line printed by show.

@@ -128,7 +128,7 @@ func (c *cluster) run(f Flags) *running {
 	if f.Progress == 0 {
 		f.Progress = 100 * time.Millisecond
 	}
-	f.Batch = max(f.Batch, 1)
+	f.Batch, f.OpenArchive = max(f.Batch, 1), OpenArchive
 	ctx, stop := context.WithCancel(c.t.Context())
 	r := &running{
 		t: c.t, lines: make(chan string, 10_000), notes: make(chan string, 10_000), stop: stop,

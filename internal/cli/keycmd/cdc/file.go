@@ -12,9 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/kvorum/kvorum/internal/util/disk"
+	"github.com/kvorum/kvorum/internal/util/osfile"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -62,7 +60,7 @@ func openFile(path string) (*file, error) {
 	case out.revision > 0:
 		err = out.readLatest()
 	default:
-		err = disk.SyncDir(vfs.Default, filepath.Dir(path))
+		err = osfile.SyncDir(filepath.Dir(path))
 		if errors.Is(err, fs.ErrPermission) {
 			err = nil // a directory can be writable without being readable
 		}

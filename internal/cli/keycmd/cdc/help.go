@@ -13,6 +13,5 @@ The command also works with etcd. See docs/guides/change-data-capture.md for the
 	Examples = `  kvorum changes --to - --rev 1
   kvorum changes --to changes.jsonl --name users --prefix users/
   kvorum changes --to http://127.0.0.1:8080/changes --name search-index
-  kvorum changes --to http://127.0.0.1:8080/changes --name audit --header-file /etc/kvorum/headers
-  kvorum changes --to - --rev 1 --archive /mnt/backup/kvorum`
+  kvorum changes --to http://127.0.0.1:8080/changes --name audit --header-file /etc/kvorum/headers`
 )

@@ -6,7 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kvorum/kvorum/internal/kv/mvcc"
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
@@ -83,7 +83,7 @@ func (d *delivery) newSource(ctx context.Context) (*source, error) {
 		client: d.client, timeout: d.timeout, progressInterval: d.Progress,
 		out: newBacklog(maxBacklogBytes), archive: d.archive, note: d.note, show: d.show,
 	}
-	s.key, s.end = mvcc.PrefixRange(d.Prefix)
+	s.key, s.end = keyspace.PrefixRange(d.Prefix)
 	now, err := s.page(ctx, &pb.RangeRequest{Key: s.key, RangeEnd: s.end, CountOnly: true})
 	if err != nil {
 		return nil, err

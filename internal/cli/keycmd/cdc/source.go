@@ -17,7 +17,6 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/client/keyspb"
 	"github.com/kvorum/kvorum/internal/util/wait"
-	"github.com/kvorum/kvorum/replica/archive"
 )
 
 const (
@@ -40,7 +39,7 @@ type source struct {
 	progressInterval time.Duration
 	out              *backlog
 	// archive supplies compacted changes. It is nil if there is no archive.
-	archive archive.Store
+	archive Archive
 	// note prints a message, and show updates the progress line.
 	note, show func(format string, args ...any)
 
@@ -71,9 +70,9 @@ func (s *source) run(ctx context.Context) error {
 	if s.archive != nil { // report a wrong key now, not weeks later when the archive is needed
 		// an unavailable archive must not block the feed
 		loadCtx, cancel := context.WithTimeout(ctx, s.timeout)
-		_, err := archive.Load(loadCtx, s.archive)
+		err := s.archive.CheckKey(loadCtx)
 		cancel()
-		if errors.Is(err, archive.ErrKey) {
+		if err != nil {
 			return err
 		}
 	}
@@ -85,7 +84,7 @@ func (s *source) run(ctx context.Context) error {
 			return ctx.Err()
 		case errors.As(err, &compacted), isCompacted(err):
 			if s.archive != nil && s.resync == "" && compacted != nil {
-				if ok, err := s.emitArchived(ctx, compacted.Revision); err != nil {
+				if ok, err := s.archive.Emit(ctx, s.feed(), compacted.Revision); err != nil {
 					return err
 				} else if ok {
 					continue
@@ -345,4 +344,10 @@ func isRetryable(err error) bool {
 		return true
 	}
 	return false
+}
+
+// inRange reports whether key is in the watched range.
+func (s *source) inRange(key []byte) bool {
+	toEnd := len(s.end) == 1 && s.end[0] == 0
+	return bytes.Compare(key, s.key) >= 0 && (toEnd || bytes.Compare(key, s.end) < 0)
 }

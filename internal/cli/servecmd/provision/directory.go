@@ -19,6 +19,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/util/disk"
 	"github.com/kvorum/kvorum/internal/util/diskerr"
+	"github.com/kvorum/kvorum/internal/util/osfile"
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
@@ -287,7 +288,7 @@ func (d *directory) write(name string, data []byte) error {
 		mode = 0o644
 	}
 	d.result.Written = append(d.result.Written, name)
-	return cmp.Or(os.MkdirAll(filepath.Dir(path), 0o700), disk.WriteOutput(path, data, mode))
+	return cmp.Or(os.MkdirAll(filepath.Dir(path), 0o700), osfile.WriteOutput(path, data, mode))
 }
 
 func (d *directory) path(name string) string { return filepath.Join(d.root, name) }

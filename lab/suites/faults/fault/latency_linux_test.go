@@ -11,8 +11,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/kvorum/kvorum/internal/member/monitor"
-	"github.com/kvorum/kvorum/internal/member/traffic"
+	"github.com/kvorum/kvorum/internal/cluster/latency"
+	"github.com/kvorum/kvorum/internal/cluster/traffic"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/lab/faults"
 	"github.com/kvorum/kvorum/lab/harness"
@@ -129,7 +129,7 @@ func (c *congestion) awaitInterval(delay time.Duration) time.Time {
 }
 
 // expectCauses checks the interval that starts at from.
-func (c *congestion) expectCauses(want []string, from time.Time) *monitor.Latency {
+func (c *congestion) expectCauses(want []string, from time.Time) *latency.Latency {
 	c.T.Helper()
 	top := func(format string) string {
 		// The range is widened to whole intervals, so one moment within the interval selects it.
@@ -141,7 +141,7 @@ func (c *congestion) expectCauses(want []string, from time.Time) *monitor.Latenc
 		harness.Must(c.T, err)
 		return out.Stdout
 	}
-	var result monitor.Top
+	var result latency.Top
 	harness.Must(c.T, json.Unmarshal([]byte(top("json")), &result))
 	c.T.Logf("the leader is %s\n%s", c.Members[c.leader].Name, top("text"))
 	var got []string

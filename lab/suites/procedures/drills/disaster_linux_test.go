@@ -16,7 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
-	"github.com/kvorum/kvorum/internal/storage/restore"
+	"github.com/kvorum/kvorum/internal/storage/restoreplan"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/lab/harness"
 )
@@ -312,7 +312,7 @@ func historyConflict(d *drill) {
 func (d *drill) awaitConflictOrRecovery(m *harness.Member, s *store) {
 	d.await("the plan has the conflict of "+s.name, func(ctx context.Context) error {
 		resp, err := s.client.Get(ctx, wrongSideKey, clientv3.WithSerializable())
-		if err == nil && resp.Count == 0 && resp.Header.Revision >= restore.RevisionBump {
+		if err == nil && resp.Count == 0 && resp.Header.Revision >= restoreplan.RevisionBump {
 			return nil
 		}
 		out, _ := d.execute("recover", fmt.Sprint("--pid=", m.PID()), "--all", "--dry-run")

@@ -3,6 +3,7 @@ package read
 import (
 	"strings"
 
+	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/kv/mvcc/internal/index"
 )
 
@@ -135,33 +136,9 @@ func (req ListRequest) first() string {
 	case req.After == "":
 		return req.Prefix
 	case len(req.After) > len(req.Prefix) && strings.HasSuffix(req.After, req.Delimiter):
-		return prefixEnd(req.After) // After is a group, all of whose keys have been listed
+		return keyspace.PrefixEnd(req.After) // After is a group, all of whose keys have been listed
 	}
 	return req.After + "\x00"
-}
-
-// prefixEnd returns the lowest string that sorts after all strings with the prefix, or "" if there
-// is none.
-func prefixEnd(prefix string) string {
-	for i := len(prefix) - 1; i >= 0; i-- {
-		if prefix[i] < 0xff {
-			return prefix[:i] + string([]byte{prefix[i] + 1})
-		}
-	}
-	return ""
-}
-
-// PrefixRange returns the key and range end that select all keys with the prefix in an etcd
-// request.
-func PrefixRange(prefix string) (key, end []byte) {
-	key, end = []byte(prefix), []byte(prefixEnd(prefix))
-	if len(key) == 0 {
-		key = []byte{0} // etcd rejects an empty key
-	}
-	if len(end) == 0 {
-		end = []byte{0} // means that there is no end
-	}
-	return key, end
 }
 
 // walker iterates in order over the keys that existed at a revision.
@@ -208,7 +185,7 @@ func (w *walker) chargeSkip() {
 // countAndSkip counts the keys with the prefix and advances past them. atLeast is set if a limit
 // has ended the count early.
 func (w *walker) countAndSkip(prefix string) (count int64, atLeast bool) {
-	end := prefixEnd(prefix)
+	end := keyspace.PrefixEnd(prefix)
 	if w.latest {
 		count = w.keys.Count(index.Interval{Start: prefix, End: end, Unbounded: end == ""})
 	} else {

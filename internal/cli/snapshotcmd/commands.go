@@ -1,0 +1,8 @@
+package snapshotcmd
+
+import "github.com/kvorum/kvorum/internal/cli/program"
+
+// Commands are the top-level commands of this group.
+var Commands = []program.Command{
+	{Name: "snapshot", Section: program.Administration, New: NewSnapshotCommand},
+}
