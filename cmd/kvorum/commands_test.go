@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
+	"github.com/kvorum/kvorum/internal/cli/ctl"
 	"github.com/kvorum/kvorum/internal/ops/clientflags"
 	"github.com/kvorum/kvorum/internal/util/terminal"
 )
@@ -59,6 +60,13 @@ text. For the flags of a member, see [Configuration](configuration.md).
 
 etcdctl's "move-leader" also works, but is not listed.
 
+## kvorumctl
+
+"kvorumctl" is the client without the server. It has every command and flag on this page, with the
+same syntax, except these:
+
+MISSING
+
 ## Empty values and confirmations
 
 An empty flag value is a usage error, unless the flag's description gives it a meaning. So is an
@@ -87,7 +95,8 @@ func sharedFlags() *pflag.FlagSet {
 
 func commandsPage(root *cobra.Command) string {
 	var b strings.Builder
-	b.WriteString(strings.ReplaceAll(cliIntro, `"`, "`"))
+	missing := `- "` + strings.Join(ctl.Kvorumctl.Missing, "\"\n- \"") + `"`
+	b.WriteString(strings.ReplaceAll(strings.Replace(cliIntro, "MISSING", missing, 1), `"`, "`"))
 	shared := sharedFlags()
 	b.WriteString(flagTableHeader)
 	shared.VisitAll(func(f *pflag.Flag) { b.WriteString(flagRow(f)) })

@@ -217,7 +217,7 @@ func startMember(t *testing.T) (endpoint string) {
 	endpoint = "http://" + l.Addr().String()
 	n, err := node.Open(t.Context(), node.Config{
 		Server: member.Config{
-			Name: member.DefaultName, DataDir: t.TempDir(), ClientURLs: []string{endpoint},
+			Name: member.DefaultName, DataDir: t.TempDir(),
 			Tuning: member.Tuning{TickInterval: 10 * time.Millisecond},
 		},
 		ClientListeners: []net.Listener{l},
