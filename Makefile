@@ -31,14 +31,15 @@ comma := ,
 PLATFORM_LIST = $(subst $(comma), ,$(PLATFORMS))
 IMAGE_PLATFORMS = $(or $(filter linux/%,$(PLATFORM_LIST)),$(error images require a Linux platform, such as PLATFORMS=linux/amd64))
 
-BUILD = CGO_ENABLED=0 $(GO) build -tags "$(TAGS)" -o bin/kvorum ./cmd/kvorum
+BUILD = CGO_ENABLED=0 $(GO) build -tags "$(TAGS)" -o bin/ ./cmd/kvorum ./cmd/kvorumctl
 BUILD_KUBERNETES = CGO_ENABLED=0 $(GO) build -C kubernetes -trimpath -o ../bin/ ./kvorum-elector ./kubectl-kvorum
 
-# The arguments are the platforms, and the programs of kubernetes/ to build besides kvorum.
+# The arguments are the platforms, and the programs of kubernetes/ to build besides those of cmd/.
 define CROSS_COMPILE
 @for p in $(1); do export CGO_ENABLED=0 GOOS=$${p%/*} GOARCH=$${p#*/}; name=$$GOOS-$$GOARCH; \
-  [ $$GOOS = windows ] && name=$$name.exe; echo "dist/kvorum-$$name"; \
-  $(GO) build -tags "$(TAGS)" -trimpath -buildvcs=auto -o dist/kvorum-$$name ./cmd/kvorum || exit 1; \
+  [ $$GOOS = windows ] && name=$$name.exe; \
+  for program in kvorum kvorumctl; do echo "dist/$$program-$$name"; \
+    $(GO) build -tags "$(TAGS)" -trimpath -buildvcs=auto -o dist/$$program-$$name ./cmd/$$program || exit 1; done; \
   for program in $(2); do echo "dist/$$program-$$name"; \
     $(GO) build -C kubernetes -trimpath -buildvcs=auto -o ../dist/$$program-$$name ./$$program || exit 1; done; done
 endef
@@ -61,7 +62,7 @@ help: ## list these targets
 
 ##@ Build and run
 
-build: ## build bin/kvorum
+build: ## build bin/kvorum and bin/kvorumctl
 	$(BUILD)
 
 build-kubernetes: ## build the leader elector bin/kvorum-elector and the plugin bin/kubectl-kvorum

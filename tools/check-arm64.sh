@@ -42,6 +42,7 @@ for archive in dist/images/*-arm64.tar; do
   done
 done
 expect linux/arm64 kvorum version
+expect linux/arm64 kvorumctl version
 expect Usage kvorum-elector --help
 expect linux/arm64 usr/local/bin/etcd --version
 expect linux/arm64 usr/local/bin/kvorum version

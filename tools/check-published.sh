@@ -32,6 +32,7 @@ END
 new_root
 dpkg-deb --extract dist/release/kvorum_*_"$arch".deb "$root"
 serve kvorum kvorum serve
+"$root/usr/bin/kvorumctl" version | grep -F "kvorumctl $version "
 tar -xf "dist/release/kvorum-$version-linux-$arch.tar.gz" -C "$work" --strip-components=1
 for plugin in "$root/usr/bin/kubectl-kvorum" "$work/kubectl-kvorum"; do
   "$plugin" version | grep -F "kubectl-kvorum $version "

@@ -33,7 +33,7 @@ fi
 
 # Prepare all files before anything is pushed. Binaries of an earlier build must not be packaged.
 out=dist/release
-rm -rf "$out" dist/chart dist/kvorum-* dist/kubectl-kvorum-* dist/etcd* dist/shell-*
+rm -rf "$out" dist/chart dist/kvorum-* dist/kvorumctl-* dist/kubectl-kvorum-* dist/etcd* dist/shell-*
 make packages images ALL=1
 CGO_ENABLED=0 go build -C kubernetes/chart -o "$PWD/bin/helm" helm.sh/helm/v4/cmd/helm
 for tool in github.com/google/go-containerregistry/cmd/crane@v0.22.1 \
@@ -43,10 +43,10 @@ done
 echo "$notes" >dist/release-notes.md
 cp -r dist/packages "$out"
 rm "$out/SHA256SUMS"
-for program in dist/kvorum-* dist/kubectl-kvorum-* dist/etcd*; do
+for program in dist/kvorum-* dist/kvorumctl-* dist/kubectl-kvorum-* dist/etcd*; do
   name=$(basename "$program" .exe)
   own=()
-  [[ $name != *kvorum-* && $name != etcdctl-* ]] || own=(-version "v$version")
+  [[ $name != *kvorum* && $name != etcdctl-* ]] || own=(-version "v$version")
   # Long package URLs would name this machine's platform instead of the program's. The workspace in
   # kubernetes/ replaces the main module with "../", which no vulnerability scanner can identify.
   bin/cyclonedx-gomod bin -json -std -noserial -notimestamp -short-purls "${own[@]}" "$program" |

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli"
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
+	"github.com/kvorum/kvorum/internal/cli/ctl"
 	"github.com/kvorum/kvorum/internal/node/config"
 	"github.com/kvorum/kvorum/internal/util/buildinfo"
 )
@@ -33,14 +34,19 @@ func TestWriteManual(t *testing.T) {
 // writeManual generates a manual page for every command, and the shell completion scripts.
 func writeManual(t *testing.T, to string) {
 	t.Helper()
+	writeManualOf(t, cli.Kvorum.Root(), to)
+	writeManualOf(t, ctl.Kvorumctl.Root(), to)
+}
+
+func writeManualOf(t *testing.T, root *cobra.Command, to string) {
+	t.Helper()
 	pages, completions := filepath.Join(to, "man"), filepath.Join(to, "completions")
-	root := cli.Kvorum.Root()
 	if err := errors.Join(os.MkdirAll(pages, 0o755), os.MkdirAll(completions, 0o755),
 		os.WriteFile(filepath.Join(to, "version"), []byte(buildinfo.Version+"\n"), 0o644),
-		root.GenBashCompletionFileV2(filepath.Join(completions, "kvorum.bash"), true),
-		root.GenZshCompletionFile(filepath.Join(completions, "kvorum.zsh")),
-		root.GenFishCompletionFile(filepath.Join(completions, "kvorum.fish"), true),
-		root.GenPowerShellCompletionFileWithDesc(filepath.Join(completions, "kvorum.ps1")),
+		root.GenBashCompletionFileV2(filepath.Join(completions, root.Name()+".bash"), true),
+		root.GenZshCompletionFile(filepath.Join(completions, root.Name()+".zsh")),
+		root.GenFishCompletionFile(filepath.Join(completions, root.Name()+".fish"), true),
+		root.GenPowerShellCompletionFileWithDesc(filepath.Join(completions, root.Name()+".ps1")),
 	); err != nil {
 		t.Fatal(err)
 	}

@@ -32,6 +32,8 @@ func TestDebianPackage(t *testing.T) {
 	m := newDebian(t)
 	packages := debianPackages(t, "1.0.0", "1.0.1")
 	m.dpkg("--install", packages[0])
+	m.has("/usr/bin/kvorumctl", true)
+	m.has("/usr/share/bash-completion/completions/kvorumctl", true)
 	m.has("/usr/bin/kvorum-elector", true)
 	m.has("/usr/bin/kubectl-kvorum", true)
 	m.has("/etc/kvorum/kvorum.env", true)
@@ -68,7 +70,7 @@ func debianPackages(t *testing.T, versions ...string) (out []string) {
 	writeManual(t, dist)
 	self, err := os.Executable()
 	must(t)(nil, err)
-	for _, program := range []string{"kvorum", "kvorum-elector", "kubectl-kvorum"} {
+	for _, program := range []string{"kvorum", "kvorumctl", "kvorum-elector", "kubectl-kvorum"} {
 		must(t)(nil, os.Symlink(self, filepath.Join(dist, program+"-linux-"+runtime.GOARCH)))
 	}
 	pack := filepath.Join(dist, "pack")

@@ -8,6 +8,9 @@
 // constructor declares the rest. Larger logic that only one group uses is below that group, such as
 // keycmd/cdc. Operations that other layers also use are in internal/ops.
 //
+// Package ctl is the tree of kvorumctl, with the groups that only talk to a cluster. They must not
+// link the server, and their messages pass through package progname.
+//
 // cmdutil.Report derives the exit status from a command's error, so wrap causes with %w. A failure
 // is reported as one line on standard error that includes a remedy. All human-readable output is
 // also available as JSON with -o json.

@@ -85,16 +85,28 @@ func parseStep(cells []string, section string) scriptStep {
 	}
 	step.actions[etcdName], step.checks = cells[2], cells[3:]
 	if cells[2] == "=" {
-		step.actions[etcdName] = strings.Replace(cells[1], "kvorum ", "etcdctl ", 1)
+		step.actions[etcdName] = strings.Replace(cells[1], "kvorumctl ", "etcdctl ", 1)
 	}
 	return step
+}
+
+// shortCommands is the pattern that selects the rows for which isShortCommand holds.
+const shortCommands = "short-commands"
+
+// isShortCommand reports whether the step compares kvorumctl with etcdctl, and takes a time that
+// does not depend on the size of the store.
+func (s scriptStep) isShortCommand() bool {
+	runs := func(system, program string) bool {
+		return strings.HasPrefix(strings.TrimPrefix(s.actions[system], untilWord+" "), program+" ")
+	}
+	return !s.bulk && runs(kvorumName, "kvorumctl") && runs(etcdName, "etcdctl")
 }
 
 // selected reports whether the step is timed and matches one of the patterns, if there are any.
 func (s scriptStep) selected(patterns []string) bool {
 	matches := func(pattern string) bool {
 		matched, _ := path.Match(pattern, s.row) // A malformed pattern matches no row.
-		return matched
+		return matched || pattern == shortCommands && s.isShortCommand()
 	}
 	return s.row != "" && (patterns == nil || slices.ContainsFunc(patterns, matches))
 }

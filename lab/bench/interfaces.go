@@ -67,6 +67,22 @@ type interfaceBench struct {
 	small, large smallKeys
 	// smallTimes holds Kvorum's median of each row at the small size.
 	smallTimes map[string]float64
+	// shortRatios holds the ratio to etcdctl of each short command, at each size.
+	shortRatios []rowRatio
+}
+
+type rowRatio struct {
+	row   string
+	ratio float64
+}
+
+// summarizeRatios returns the median and the maximum. There must be at least one ratio.
+func summarizeRatios(all []rowRatio) string {
+	slices.SortFunc(all, func(a, b rowRatio) int { return cmp.Compare(a.ratio, b.ratio) })
+	n := len(all)
+	return fmt.Sprintf("%d short commands, time relative to etcdctl: median %.2f, maximum %.2f "+
+		"(%s)",
+		n, (all[(n-1)/2].ratio+all[n/2].ratio)/2, all[n-1].ratio, all[n-1].row)
 }
 
 // measureInterfaces runs the rows of interfaces.txt. A failed scenario does not stop the others.
@@ -80,6 +96,11 @@ func measureInterfaces(ctx context.Context, s *session) (err error) {
 	if err := b.findPrograms(ctx); err != nil {
 		return err
 	}
+	defer func() {
+		if len(b.shortRatios) > 0 {
+			b.progress.step("%s", summarizeRatios(b.shortRatios))
+		}
+	}()
 	byCount := func(a, b smallKeys) int { return cmp.Compare(a.count, b.count) }
 	b.large = slices.MaxFunc(s.sizes, byCount)
 	b.small = smallKeys{b.large.count / 10, b.large.valueBytes}
@@ -95,20 +116,24 @@ func measureInterfaces(ctx context.Context, s *session) (err error) {
 		ctx.Err())
 }
 
-// findPrograms builds etcd's tools, and checks that the table covers their commands.
+// findPrograms builds the tools, and checks that the table covers the commands of etcd's.
 func (b *interfaceBench) findPrograms(ctx context.Context) error {
-	b.progress.step("building etcdctl and etcdutl")
+	b.progress.step("building kvorumctl, etcdctl and etcdutl")
+	builder := b.tools.builder
+	builder.Tags = "grpcnotrace" // as in the Makefile
+	kvorumctl, ownErr := builder.Kvorumctl(ctx)
 	etcdctl, ctlErr := b.tools.builder.Etcdctl(ctx)
 	etcdutl, utlErr := b.tools.builder.Etcdutl(ctx)
-	if err := errors.Join(ctlErr, utlErr); err != nil {
+	if err := errors.Join(ownErr, ctlErr, utlErr); err != nil {
 		return err
 	}
 	// A program's start depends on how its file was cached. Kvorum's has been evicted too.
-	if err := errors.Join(evict(etcdctl), evict(etcdutl)); err != nil {
+	if err := errors.Join(evict(kvorumctl), evict(etcdctl), evict(etcdutl)); err != nil {
 		return err
 	}
 	b.programs = map[string]string{
-		"kvorum": b.tools.subject.system.Command[0], "etcdctl": etcdctl, "etcdutl": etcdutl,
+		"kvorum": b.tools.subject.system.Command[0], "kvorumctl": kvorumctl,
+		"etcdctl": etcdctl, "etcdutl": etcdutl,
 	}
 	if b.rows != nil {
 		return nil
@@ -189,6 +214,9 @@ func (b *interfaceBench) measureScript(
 		l := lines[i]
 		b.progress.step("  %-22s %9s %9s  %s", step.row, l.value(kvorumName, false),
 			l.value(etcdName, false), ratioCell(l))
+		if ratio, known := l.ratio(); known && step.isShortCommand() {
+			b.shortRatios = append(b.shortRatios, rowRatio{step.row, ratio})
+		}
 		for name, runs := range l.Values {
 			median, _ := l.median(name)
 			l.Values[name] = []float64{slices.Min(runs), median, slices.Max(runs)}

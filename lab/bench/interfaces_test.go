@@ -15,7 +15,7 @@ import (
 
 // TestInterfaceRows checks that each row has a name of its own, and runs something that exists.
 func TestInterfaceRows(t *testing.T) {
-	known := strings.Fields("kvorum etcdctl etcdutl GET GZIP POST PUT ^")
+	known := strings.Fields("kvorum kvorumctl etcdctl etcdutl GET GZIP POST PUT ^")
 	names, calls := map[string]bool{}, map[string]bool{}
 	for section, scripts := range mustParseInterfaces(interfacesText).scripts {
 		if !slices.Contains(timedSections, section) {
@@ -177,5 +177,23 @@ func TestInterfaceTables(t *testing.T) {
 `
 	if got != strings.ReplaceAll(want, "~", "`") {
 		t.Errorf("got:%s\nwant:%s", got, want)
+	}
+}
+
+func TestShortCommands(t *testing.T) {
+	want := map[string]bool{
+		"get": true, "elect": true, "status": true, "list": false, "client-get": false,
+	}
+	scripts := mustParseInterfaces(interfacesText).scripts[storeSection]
+	for _, step := range slices.Concat(scripts...) {
+		if selected, known := want[step.row]; known {
+			if delete(want, step.row); step.selected([]string{shortCommands}) != selected {
+				t.Errorf("%s: want selected = %t", step.row, selected)
+			}
+		}
+	}
+	got := summarizeRatios([]rowRatio{{"a", 1.2}, {"b", 0.5}, {"c", 0.9}, {"d", 0.7}})
+	if len(want) > 0 || !strings.HasSuffix(got, "median 0.80, maximum 1.20 (a)") {
+		t.Errorf("rows not found: %v; summary: %s", want, got)
 	}
 }

@@ -43,7 +43,7 @@ var definitions = []definition{
 	{
 		name: "kvorum", repository: "localhost/kvorum",
 		description: "Strongly consistent, replicated key-value store",
-		programs:    []program{{"kvorum", "kvorum"}},
+		programs:    []program{{"kvorum", "kvorum"}, {"kvorumctl", "kvorumctl"}},
 		// A named volume inherits its owner and mode from this directory.
 		files: []file{{path: "data/", mode: 0o755, owner: nonRootID}},
 		config: v1.Config{
@@ -63,6 +63,7 @@ var definitions = []definition{
 		description: "Kvorum as a drop-in replacement for the etcd image",
 		programs: []program{
 			{"kvorum", "usr/local/bin/etcd"},
+			{"kvorumctl", "usr/local/bin/kvorumctl"},
 			{"etcdctl", "usr/local/bin/etcdctl"},
 			{"etcdutl", "usr/local/bin/etcdutl"},
 		},
@@ -81,6 +82,7 @@ var definitions = []definition{
 		description: "Kvorum for installers that run scripts in the etcd image",
 		programs: []program{
 			{"kvorum", "usr/bin/etcd"},
+			{"kvorumctl", "usr/bin/kvorumctl"},
 			{"etcd", "usr/libexec/etcd-grpc-proxy"}, // HyperShift's metrics sidecar
 			{"etcdctl", "usr/bin/etcdctl"},
 			{"etcdutl", "usr/bin/etcdutl"},
@@ -104,6 +106,7 @@ var definitions = []definition{
 		description: "Kvorum for charts and compose files that expect Bitnami's etcd image",
 		programs: []program{
 			{"kvorum", "opt/bitnami/etcd/bin/etcd"},
+			{"kvorumctl", "opt/bitnami/etcd/bin/kvorumctl"},
 			{"etcdctl", "opt/bitnami/etcd/bin/etcdctl"},
 			{"etcdutl", "opt/bitnami/etcd/bin/etcdutl"},
 		},

@@ -17,7 +17,7 @@ import (
 func main() {
 	root := flag.String("root", "..", "root of the repository")
 	dist := flag.String("dist", "../dist", "input directory with NAME-linux-ARCH for kvorum, "+
-		"kvorum-elector, etcdctl and etcdutl; output goes to its images/ subdirectory")
+		"kvorumctl, kvorum-elector, etcdctl and etcdutl; output goes to its images/ subdirectory")
 	platforms := flag.String("platforms", "linux/amd64", "space-separated platforms")
 	only := flag.String("only", "",
 		"comma-separated images to build, or all (default those without a shell)")

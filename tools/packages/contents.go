@@ -77,7 +77,7 @@ func contents(root, dist string) (out []file, err error) {
 		}
 		out = append(out, file{text, f.paths})
 	}
-	for name, at := range completions {
+	for name, at := range completions("kvorum", "kvorumctl") {
 		text, err := os.ReadFile(filepath.Join(dist, "completions", name))
 		if err != nil {
 			return nil, err
@@ -101,15 +101,19 @@ func contents(root, dist string) (out []file, err error) {
 	return out, nil
 }
 
-// completions maps each generated shell completion file to its install paths.
-var completions = map[string]paths{
-	"kvorum.bash": everywhere("/usr/share/bash-completion/completions/kvorum", ""),
-	"kvorum.zsh": {
-		deb: "/usr/share/zsh/vendor-completions/_kvorum",
-		rpm: "/usr/share/zsh/site-functions/_kvorum",
-	},
-	"kvorum.fish": everywhere("/usr/share/fish/vendor_completions.d/kvorum.fish", ""),
-	"kvorum.ps1":  {},
+// completions maps each generated shell completion file of the programs to its install paths.
+func completions(programs ...string) map[string]paths {
+	all := make(map[string]paths)
+	for _, name := range programs {
+		all[name+".bash"] = everywhere("/usr/share/bash-completion/completions/"+name, "")
+		all[name+".zsh"] = paths{
+			deb: "/usr/share/zsh/vendor-completions/_" + name,
+			rpm: "/usr/share/zsh/site-functions/_" + name,
+		}
+		all[name+".fish"] = everywhere("/usr/share/fish/vendor_completions.d/"+name+".fish", "")
+		all[name+".ps1"] = paths{}
+	}
+	return all
 }
 
 // in returns the file's path, type and contents in a package of the given format. The contents are

@@ -68,7 +68,7 @@ func run(root, dist string, platforms, formats []string) error {
 }
 
 // programNames are the binaries in every package and archive. The first supplies the commit time.
-var programNames = []string{"kvorum", "kvorum-elector", "kubectl-kvorum"}
+var programNames = []string{"kvorum", "kvorumctl", "kvorum-elector", "kubectl-kvorum"}
 
 // release holds the files for one platform.
 type release struct {

@@ -14,13 +14,14 @@ import (
 
 // Environment variables that name an existing executable to use instead of building one.
 const (
-	KvorumVariable  = "KVORUM_BIN"
-	LabVariable     = "KVORUM_LAB_BIN"
-	EtcdVariable    = "ETCD_BIN"
-	Etcd35Variable  = "ETCD35_BIN"
-	Etcd36Variable  = "ETCD36_BIN"
-	EtcdctlVariable = "ETCDCTL_BIN"
-	EtcdutlVariable = "ETCDUTL_BIN"
+	KvorumVariable    = "KVORUM_BIN"
+	KvorumctlVariable = "KVORUMCTL_BIN"
+	LabVariable       = "KVORUM_LAB_BIN"
+	EtcdVariable      = "ETCD_BIN"
+	Etcd35Variable    = "ETCD35_BIN"
+	Etcd36Variable    = "ETCD36_BIN"
+	EtcdctlVariable   = "ETCDCTL_BIN"
+	EtcdutlVariable   = "ETCDUTL_BIN"
 )
 
 const (
@@ -70,6 +71,11 @@ func FindRepo() (string, error) {
 // Kvorum builds kvorum from this repository, or returns the executable in KVORUM_BIN.
 func (b Builder) Kvorum(ctx context.Context) (string, error) {
 	return b.build(ctx, KvorumVariable, ".", "kvorum", kvorumPackage)
+}
+
+// Kvorumctl builds kvorumctl from this repository, or returns the executable in KVORUMCTL_BIN.
+func (b Builder) Kvorumctl(ctx context.Context) (string, error) {
+	return b.build(ctx, KvorumctlVariable, ".", "kvorumctl", "./cmd/kvorumctl")
 }
 
 // Lab builds kvorum-lab from this repository, or returns the executable in KVORUM_LAB_BIN.

@@ -151,7 +151,7 @@ func unpackImages(dir string) error {
 // buildImages runs tools/images and returns the directory of the archives.
 func buildImages(ctx context.Context, b programs.Builder, dist string) (string, error) {
 	for name, build := range map[string]func(context.Context) (string, error){
-		"kvorum": b.Kvorum, "etcdutl": b.Etcdutl,
+		"kvorum": b.Kvorum, "kvorumctl": b.Kvorumctl, "etcdutl": b.Etcdutl,
 		"etcdctl": func(ctx context.Context) (string, error) {
 			return b.Build(ctx, "lab/harness/programs/etcd", "image-etcdctl", "./etcdctl")
 		},
