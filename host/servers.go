@@ -19,7 +19,7 @@ import (
 	"github.com/kvorum/kvorum/internal/api/portmux"
 	"github.com/kvorum/kvorum/internal/api/raftadmin"
 	"github.com/kvorum/kvorum/internal/api/raftadmin/raftadminpb"
-	"github.com/kvorum/kvorum/internal/util/protoreg"
+	"github.com/kvorum/kvorum/internal/util/protoreg/describe"
 	"github.com/kvorum/kvorum/replica"
 )
 
@@ -116,7 +116,7 @@ func (m *Member) serverOptions() []grpc.ServerOption {
 }
 
 func (m *Member) servePort(port *portmux.Port, s *grpc.Server, h http.Handler) *http.Server {
-	protoreg.RegisterReflection(s)
+	describe.Register(s)
 	m.servers.grpc = append(m.servers.grpc, s)
 	m.servers.wait.Go(func() { m.logServeError(s.Serve(port.GRPC())) })
 	return m.serveHTTP(port.HTTP(), h)

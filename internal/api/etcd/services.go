@@ -19,7 +19,7 @@ import (
 	"github.com/kvorum/kvorum/client/memberspb"
 	"github.com/kvorum/kvorum/internal/api/etcd/v3electionpb"
 	"github.com/kvorum/kvorum/internal/api/etcd/v3lockpb"
-	"github.com/kvorum/kvorum/internal/util/protoreg"
+	"github.com/kvorum/kvorum/internal/util/protoreg/describe"
 )
 
 // Services are the registered services of one member.
@@ -50,7 +50,7 @@ func Register(r grpc.ServiceRegistrar, m *Member) *Services {
 	s := &Services{health: health.NewServer()}
 	healthpb.RegisterHealthServer(r, s.health)
 	if described, ok := r.(reflection.GRPCServer); ok {
-		protoreg.RegisterReflection(described)
+		describe.Register(described)
 	}
 	return s
 }

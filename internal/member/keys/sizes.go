@@ -12,7 +12,7 @@ import (
 	"github.com/kvorum/kvorum/internal/kv/keyspace"
 	"github.com/kvorum/kvorum/internal/kv/mvcc"
 	"github.com/kvorum/kvorum/internal/member/request"
-	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/internal/util/yield"
 )
 
 const defaultSizeDepth, defaultSizeRows = 1, 20
@@ -31,7 +31,7 @@ func (s *Service) Sizes(
 	// admitted as a small read.
 	read := &pb.RangeRequest{CountOnly: true, Revision: s.Store.Revision()}
 	read.Key, read.RangeEnd = keyspace.PrefixRange(string(req.Prefix))
-	var yielder wait.Yielder
+	var yielder yield.Yielder
 	err = s.Requests.Meter(ctx, read, func(metered request.Sender) (err error) {
 		resp, err = s.scanSizes(ctx, req, func(visited int64) {
 			_ = metered(traffic.OfCount(visited), func() error { return nil }) // nothing is sent

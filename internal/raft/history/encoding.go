@@ -19,7 +19,8 @@ const (
 	MaxEncodedBytes = (MaxEpochs + 1) * 4 * binary.MaxVarintLen64
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+// castagnoli builds its table at the first call, so that a client starts without that work.
+func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
 // Encode returns h as it is stored and sent. All numbers but the CRC-32C are unsigned varints. The
 // term and the first index of an epoch are relative to the term and the last index of its
@@ -42,14 +43,14 @@ func (h History) Encode() []byte {
 }
 
 func appendChecksum(b []byte) []byte {
-	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli()))
 }
 
 // Decode decodes the result of Encode. Errors wrap group.ErrMalformed.
 func Decode(b []byte) (h History, err error) {
 	n := len(b) - crc32.Size
 	if n < 1 || b[0] != version ||
-		crc32.Checksum(b[:n], castagnoli) != binary.BigEndian.Uint32(b[n:]) {
+		crc32.Checksum(b[:n], castagnoli()) != binary.BigEndian.Uint32(b[n:]) {
 		return h, fmt.Errorf("%w history: unknown version or wrong checksum", group.ErrMalformed)
 	}
 	d := wire.Decoder{Rest: b[1:n]}

@@ -1,5 +1,5 @@
 //go:build !linux
 
-package wait
+package yield
 
 func yieldThread() {}

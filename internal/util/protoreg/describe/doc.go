@@ -1,0 +1,2 @@
+// Package describe registers gRPC's reflection service, which only servers link.
+package describe
