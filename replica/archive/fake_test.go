@@ -186,18 +186,18 @@ func (m *member) View() (group.View, uint64, error) {
 	index, label := m.Applied()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return view{index, m.state(index)}, label, nil
+	return fakeView{index, m.state(index)}, label, nil
 }
 
-type view struct {
+type fakeView struct {
 	index group.Index
 	state []string
 }
 
-func (v view) Position() group.Position { return group.Position{Index: v.index, Term: 1} }
-func (view) Close() error               { return nil }
+func (v fakeView) Position() group.Position { return group.Position{Index: v.index, Term: 1} }
+func (fakeView) Close() error               { return nil }
 
-func (v view) WriteTo(to io.Writer) (int64, error) {
+func (v fakeView) WriteTo(to io.Writer) (int64, error) {
 	b, _ := json.Marshal(v.state)
 	n, err := to.Write(b)
 	return int64(n), err

@@ -73,7 +73,7 @@ func TestNewestByItsTime(t *testing.T) {
 		return Mark{index, uint64(index), time.Date(2026, 1, 1, 0, 0, second, 0, time.UTC)}
 	}
 	w := writer{to: store, budget: NewBudget(1), run: 1, next: 1}
-	_, err := writeBase(t.Context(), store, w.budget, 1, at(1, 0), view{1, m.state(1)}, nil)
+	_, err := writeBase(t.Context(), store, w.budget, 1, at(1, 0), fakeView{1, m.state(1)}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
