@@ -6,16 +6,13 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"os"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
@@ -126,15 +123,7 @@ func (b *testbed) addLearner(ctx context.Context, leader *grpc.ClientConn) error
 	if err == nil {
 		err = m.Ready(ctx)
 	}
-	if err != nil {
-		return err
-	}
-	return checkSnapshotReceived(m)
-}
-
-func checkSnapshotReceived(m *procs.Member) error {
-	log, err := os.ReadFile(m.Log)
-	if err == nil && !strings.Contains(string(log), snapshotReceived) {
+	if err == nil && timesLogged(m, snapshotReceived) == 0 {
 		err = fmt.Errorf("%s caught up without a snapshot", m.Name)
 	}
 	return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -117,7 +118,13 @@ func (l largeStore) reportPeak(when string) error {
 	return l.report("peak RSS "+when+", MiB", mib(u.PeakBytes), largeBudgetMiB)
 }
 
-func hasCompacted(m *procs.Member) bool { return strings.Contains(m.LogTail(), compactionFinished) }
+// timesLogged reads the whole log, because warnings about slow requests soon displace LogTail.
+func timesLogged(m *procs.Member, text string) int {
+	log, _ := os.ReadFile(m.Log) // a missing log makes the caller's wait fail
+	return strings.Count(string(log), text)
+}
+
+func hasCompacted(m *procs.Member) bool { return timesLogged(m, compactionFinished) > 0 }
 
 func podKey(n int) []byte { return kubeload.AppendPodName([]byte(podPrefix), n, 0) }
 

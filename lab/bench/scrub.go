@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/kvorum/kvorum/internal/util/wait"
@@ -29,12 +28,13 @@ func measureScrub(ctx context.Context, s *session) error {
 // scrub compares the medians of windows of equal length, because a longer window would include more
 // merges.
 func (l largeStore) scrub(ctx context.Context) error {
+	earlier := timesLogged(l.member, scrubCompleted)
 	wait.For(ctx, scrubDelay)
 	began := time.Now()
 	var took time.Duration
 	window := func() (float64, error) {
 		return l.p99(ctx, func() bool {
-			if took == 0 && strings.Contains(l.member.LogTail(), scrubCompleted) {
+			if took == 0 && timesLogged(l.member, scrubCompleted) > earlier {
 				took = time.Since(began)
 			}
 			return true
