@@ -69,6 +69,9 @@ func TestPathFlagsRejectAStream(t *testing.T) {
 	isPath := regexp.MustCompile(`^(archive(-key)?|bundle|cacert|cert|key|kubeconfig|manifest|` +
 		`rebuild-from|report|witness|(config|env|header)-file|(\w+-)?dir)$`)
 	walkCommands(Kvorum.Root(), func(cmd *cobra.Command) {
+		if cmdutil.Has(cmd, cmdutil.RunsMember) {
+			return // package config checks its flags
+		}
 		cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
 			if isPath.MatchString(flag.Name) && !flag.Hidden && flagcheck.Value(flag, "-") == nil {
 				t.Errorf(`%s --%s accepts "-"`, cmd.CommandPath(), flag.Name)

@@ -27,6 +27,8 @@ const (
 	Unlisted Section = "Unlisted"
 )
 
+var describedSections = []Section{Common, Administration}
+
 // namesIn returns the commands of a section. The common ones keep their order, which is that of a
 // first session, and the others are sorted.
 func (p *Program) namesIn(section Section) (names []string) {
@@ -48,7 +50,7 @@ func (p *Program) printUsage(cmd *cobra.Command) error {
 		return new(cobra.Command).UsageFunc()(cmd)
 	}
 	cmd.Printf("Usage: %s COMMAND [flags]. For details, run \"%[1]s COMMAND --help\".\n", p.Name)
-	for _, section := range []Section{Common, Administration} {
+	for _, section := range describedSections {
 		for i, name := range p.namesIn(section) {
 			if i == 0 {
 				cmd.Printf("\n%s Commands:\n", section)

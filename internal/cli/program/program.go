@@ -76,6 +76,14 @@ func (p *Program) Root() *cobra.Command { return p.rootWith(p.commands()...) }
 // RootFor builds the part of the command tree that a command line needs. The whole tree takes
 // longer to build than a short command takes to send its request.
 func (p *Program) RootFor(args []string) *cobra.Command {
+	if len(args) == 0 || len(args) == 1 && (args[0] == "--help" || args[0] == "-h") {
+		return p.rootWith(slices.DeleteFunc(p.commands(), func(c Command) bool {
+			return !slices.Contains(describedSections, c.Section)
+		})...)
+	}
+	if args[0] == "completion" { // its script calls the executable for each completion
+		args = []string{"version"}
+	}
 	c := p.lookup(args)
 	if c == nil {
 		return p.Root()

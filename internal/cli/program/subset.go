@@ -17,17 +17,23 @@ import (
 
 // executable returns what the shared texts need to name this program.
 func (p *Program) executable() progname.Executable {
+	names := map[string]bool{"help": true}
+	for _, c := range p.commands() {
+		names[c.Name] = true
+	}
 	return progname.Executable{Name: p.Name, Has: func(command, next string) bool {
-		isListed := command == "help" || p.lookup([]string{command}) != nil
 		// Without Missing, a command is the program's own even if kvorum has one of that name.
-		return p.Missing != nil && isListed && !slices.Contains(p.Missing, command+" "+next)
+		return p.Missing != nil && names[command] && !slices.Contains(p.Missing, command+" "+next)
 	}}
 }
 
 // adaptHelp makes the help of cmd and its subcommands name the executable.
 func adaptHelp(cmd *cobra.Command, e progname.Executable) {
 	cmd.Long, cmd.Example = e.Adapt(cmd.Long), e.Adapt(cmd.Example)
-	cmd.Flags().VisitAll(func(f *pflag.Flag) { f.Usage = e.Adapt(f.Usage) })
+	flags := cmd.Flags()
+	flags.SortFlags = false // only the help needs the order, which takes time
+	flags.VisitAll(func(f *pflag.Flag) { f.Usage = e.Adapt(f.Usage) })
+	flags.SortFlags = true
 	for _, sub := range cmd.Commands() {
 		adaptHelp(sub, e)
 	}

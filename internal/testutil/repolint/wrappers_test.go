@@ -42,7 +42,8 @@ func TestWrappersCanBeUnwrapped(t *testing.T) {
 
 // servesConnections reports whether the connections of a package pass through a member's layers.
 func servesConnections(dir string) bool {
-	isClientSide := strings.HasPrefix(dir, "internal/ops/")
+	// Package agent wraps only the connections that a member of "kvorum up" dials.
+	isClientSide := within(dir, "internal/ops", "internal/node/agent")
 	return strings.HasPrefix(dir, "internal/") && !isClientSide && dir != "internal/util/netutil"
 }
 

@@ -59,6 +59,7 @@ type Writeback struct {
 	written, started int64
 }
 
+// Write implements io.Writer.
 func (w *Writeback) Write(p []byte) (int, error) {
 	n, err := w.File.Write(p)
 	w.written += int64(n)
