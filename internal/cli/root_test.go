@@ -18,11 +18,14 @@ func TestOnlyTheNeededCommandIsBuilt(t *testing.T) {
 		"member leader cluster snapshot archive restore recover migrate check"
 	all := len(Kvorum.Root().Commands())
 	for want, lines := range map[int][]string{
-		1: {"get k", "lock l -- get", "member",
-			"member list -o json", "completion bash", "get --help"},
-		strings.Count(described, " ") + 1: {"", "--help"},
-		all: {"gte k", "help get", "--endpoints a get k",
-			"snapshot inspect f"},
+		1: {
+			"get k", "lock l -- get", "member", "member list -o json", "completion bash",
+			"get --help",
+		},
+		len(strings.Fields(described)): {"", "--help"},
+		all: {
+			"gte k", "help get", "--endpoints a get k", "snapshot inspect f",
+		},
 	} {
 		for _, line := range lines {
 			if got := len(Kvorum.RootFor(strings.Fields(line)).Commands()); got != want {
