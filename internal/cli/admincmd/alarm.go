@@ -33,8 +33,8 @@ is active. Alarms are cleared automatically only if the members run with --autop
 	disarm := &cmdutil.Simple{Do: disarmAll}
 	cmd.AddCommand(
 		withClusterAlarms(list, list.Command("list", "List active alarms",
-			"List the active alarms and the members they apply to. If there are none, nothing is "+
-				"printed.",
+			"List the active alarms and the members they apply to. "+
+				"If there are none, nothing is printed.",
 			"  kvorum alarm list\n  kvorum alarm list -o json")),
 		withClusterAlarms(disarm, disarm.Command("disarm", "Clear all alarms",
 			`Clear all alarms and print them. An alarm is raised again if its cause remains. Before you clear

@@ -84,8 +84,8 @@ from then on.`,
 				return okResult(err, "Authentication is enabled")
 			}),
 		newAuthCall("disable", "Disable authentication",
-			"Disable authentication, which gives every client full access. Users and roles are "+
-				"kept.",
+			"Disable authentication, which gives every client full access. "+
+				"Users and roles are kept.",
 			"  kvorum auth disable --user root", nil,
 			func(ctx context.Context, c *client.Client, _ []string) (string, any, error) {
 				_, err := client.AuthRequest(ctx, c, pb.AuthClient.AuthDisable,
@@ -114,8 +114,8 @@ type jsonUser struct {
 // NewUserCommand returns "kvorum user" and its subcommands.
 func NewUserCommand() *cobra.Command {
 	return cmdutil.NewParentCommand("user", "Manage users",
-		"Manage users. A user has the permissions of the roles granted to it (see \"kvorum "+
-			"role\").",
+		"Manage users. "+
+			"A user has the permissions of the roles granted to it (see \"kvorum role\").",
 		"  kvorum user add alice\n  kvorum user grant-role alice readers",
 		newUserAddCommand(), newUserPasswdCommand(),
 		newAuthCall("delete NAME", "Delete a user", "Delete a user and invalidate its tokens.",
@@ -199,8 +199,8 @@ Otherwise the command prompts for it or reads it from standard input.
 
 A user without a password can authenticate only with a TLS client certificate whose common name
 (CN) is the user name.`,
-		"  kvorum user add alice\n  kvorum user add alice:secret\n  kvorum user add service "+
-			"--no-password", []string{"NAME"},
+		"  kvorum user add alice\n  kvorum user add alice:secret\n"+
+			"  kvorum user add service --no-password", []string{"NAME"},
 		func(ctx context.Context, c *client.Client, args []string) (string, any, error) {
 			req := &pb.AuthUserAddRequest{
 				Name: args[0], Password: password,
@@ -304,8 +304,8 @@ a confirmation on a terminal, or --yes.`,
 			) (string, any, error) {
 				kind, ok := authpb.Permission_Type_value[strings.ToUpper(args[1])]
 				if !ok {
-					return "", nil, usage.Errorf("invalid permission %q: expected read, write or "+
-						"readwrite", args[1])
+					return "", nil, usage.Errorf(
+						"invalid permission %q: expected read, write or readwrite", args[1])
 				}
 				_, err := client.AuthRequest(ctx, c, pb.AuthClient.RoleGrantPermission,
 					&pb.AuthRoleGrantPermissionRequest{

@@ -70,8 +70,8 @@ background, provided that its data has arrived. "kvorum cluster list" shows the 
 		"password for the user root; - reads it from the terminal or standard input")
 	c.space.add(cmd)
 	f.Uint32Var(&c.req.Replicas, "replicas", 0,
-		"number of members (0: three, but one on a single machine, and two on a pair with a "+
-			"witness)")
+		"number of members (0: three, but one on a single machine, "+
+			"and two on a pair with a witness)")
 	f.StringSliceVar(&c.req.Machines, "machines", nil,
 		"names of the root's members that host the cluster, the preferred leader first")
 	f.StringVar(&c.snapshot, "from-snapshot", "",

@@ -66,9 +66,8 @@ func (c *memberAddCommand) run(cmd *cobra.Command, args []string) error {
 		return usage.Errorf("invalid NAME %q: must not be empty or contain =, commas or slashes",
 			name)
 	case c.peerURLs == "":
-		return usage.Errorf("member add requires --peer-urls http://host:port, the peer URL of " +
-			"the new " +
-			"member")
+		return usage.Errorf(
+			"member add requires --peer-urls http://host:port, the peer URL of the new member")
 	}
 	peerURLs, err := memberops.PeerURLs(c.peerURLs)
 	if err != nil {
@@ -105,6 +104,6 @@ func (c *memberAddCommand) promotionNote() string {
 	if c.autoPromote {
 		return " as a learner; it will be promoted automatically once it has caught up"
 	}
-	return progname.Adapt(" as a learner; once it has caught up, promote it with \"kvorum member " +
-		"promote\"")
+	return progname.Adapt(
+		" as a learner; once it has caught up, promote it with \"kvorum member promote\"")
 }

@@ -78,14 +78,14 @@ witness that the snapshot names, or the archive in --archive. For a test, pass -
 	}
 	run := new(RestoreRun)
 	run.AddFlags(cmd)
-	member, skipHash := addNewMemberFlags(cmd), snapshotfile.AddSkipHash(cmd.Flags())
+	loadMember, skipHash := addNewMemberFlags(cmd), snapshotfile.AddSkipHash(cmd.Flags())
 	readBump, readFence := addBumpFlags(cmd.Flags()), addFenceFlags(cmd, run)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		revisions, err := readBump()
 		if err != nil {
 			return err
 		}
-		flags, cfg, err := member()
+		flags, cfg, err := loadMember()
 		if err != nil {
 			return err
 		}
@@ -111,8 +111,8 @@ func addFenceFlags(cmd *cobra.Command, run *RestoreRun) func() (*restore.Fencing
 	return func() (f *restore.Fencing, err error) {
 		switch {
 		case *fence && run.Rehearsal:
-			return nil, usage.Errorf("snapshot restore: --fence and --rehearsal are mutually " +
-				"exclusive")
+			return nil, usage.Errorf(
+				"snapshot restore: --fence and --rehearsal are mutually exclusive")
 		case !*fence && *location != "":
 			return nil, usage.Errorf("snapshot restore: --archive requires --fence")
 		case !*fence:
@@ -194,8 +194,8 @@ func importSnapshot(
 	job.Review = func(l *restore.Loaded) error {
 		if run.repeatsRevisions(l) {
 			return usage.Errorf("data that was set aside on this machine has reached revision %d, "+
-				"so clients would see revisions twice: restore every member with --bump-revision "+
-				"%d", l.Reached, l.SafeBump())
+				"so clients would see revisions twice: "+
+				"restore every member with --bump-revision %d", l.Reached, l.SafeBump())
 		}
 		job.Plan.Losses = []string{"Writes after the snapshot do not come back."}
 		if root.NextRevision == root.Revision {
@@ -263,13 +263,13 @@ func reviewImportFence(
 	case l.Cluster == 0:
 		plan.Warn("the snapshot has no cluster ID: check that %s is its archive", f.Archive)
 	case !slices.ContainsFunc(catalog.Histories, isOwn):
-		return lastWrite, usage.Errorf("%s has no backup of the snapshot's cluster %x: correct "+
-			"--archive", f.Archive, l.Cluster)
+		return lastWrite, usage.Errorf("%s has no backup of the snapshot's cluster %x: "+
+			"correct --archive", f.Archive, l.Cluster)
 	}
 	newest, _ := catalog.Newest()
 	if int64(newest.Label) > l.Revision {
-		plan.Warn("the archive has newer data, up to revision %d: \"kvorum restore\" brings it "+
-			"back", newest.Label)
+		plan.Warn("the archive has newer data, up to revision %d: "+
+			"\"kvorum restore\" brings it back", newest.Label)
 	}
 	return newest.Time, nil
 }

@@ -53,9 +53,8 @@ machine; it accepts connections until you press Ctrl-C.`,
   kvorum check network --listen 10.0.0.2:2380`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if (c.listen == "") != (len(args) == 1) {
-				return usage.Errorf("check network requires either a comma-separated list of " +
-					"addresses " +
-					"or --listen ADDRESS (see kvorum check network --help)")
+				return usage.Errorf("check network requires either a comma-separated list " +
+					"of addresses or --listen ADDRESS (see kvorum check network --help)")
 			}
 			return nil
 		},

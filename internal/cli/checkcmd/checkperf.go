@@ -69,8 +69,8 @@ func (c *checkPerfCommand) run(cmd *cobra.Command, _ []string) error {
 		return usage.Errorf("invalid --load %s: expected s, m, l or xl", c.load)
 	}
 	if c.keys.Prefix == "" {
-		return usage.Errorf("--prefix is empty: specify an unused key prefix, such as " +
-			"/kvorum-check-perf/")
+		return usage.Errorf(
+			"--prefix is empty: specify an unused key prefix, such as /kvorum-check-perf/")
 	}
 	conns := make([]*client.Client, load.Clients)
 	for i := range conns {

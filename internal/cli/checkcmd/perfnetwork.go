@@ -66,11 +66,11 @@ func (n Network) Check(
 		LimitMS: millis(n.Limit), Addresses: make([]PeerLatency, len(addresses)),
 		Verdicts: make([]Verdict, len(addresses)),
 	}
-	var wait sync.WaitGroup
+	var wg sync.WaitGroup
 	var mu sync.Mutex
 	done := 0
 	for i, address := range addresses {
-		wait.Go(func() {
+		wg.Go(func() {
 			r.Addresses[i], r.Verdicts[i] = n.measureOne(ctx, address, func() {
 				mu.Lock()
 				defer mu.Unlock()
@@ -79,7 +79,7 @@ func (n Network) Check(
 			})
 		})
 	}
-	wait.Wait()
+	wg.Wait()
 	r.OK = AllOK(r.Verdicts)
 	return r
 }

@@ -84,8 +84,8 @@ index, and lets writes go first.`,
 	flags.Var(&c.since, "since",
 		"measure the growth from this `moment`: a duration before now, a time or a revision")
 	flags.BoolVar(&c.keys.Quoted, "quoted", false,
-		"accept PREFIX and --separator as quoted Go strings, the form in which binary keys are "+
-			"printed")
+		"accept PREFIX and --separator as quoted Go strings, "+
+			"the form in which binary keys are printed")
 	flags.BoolVar(&c.req.Serializable, "stale", false,
 		"read from the member's local data, which may be out of date")
 	cmdutil.With(cmd, cmdutil.EmptyArguments)
@@ -157,9 +157,9 @@ func (c *duCommand) explain(err error) error {
 	if !isDenied {
 		return err
 	}
-	return cmdutil.HintedError{Err: err, Hint: progname.Adapt(": specify a PREFIX all of whose " +
-		"keys you may read; \"kvorum user get NAME\" and \"kvorum role get ROLE\" show your " +
-		"permissions")}
+	return cmdutil.HintedError{Err: err, Hint: progname.Adapt(
+		": specify a PREFIX all of whose keys you may read; " +
+			"\"kvorum user get NAME\" and \"kvorum role get ROLE\" show your permissions")}
 }
 
 func sizesTable(rows []*keyspb.SizeRow) *terminal.Table {

@@ -92,8 +92,8 @@ func (c *getCommand) request(key string) (*pb.RangeRequest, error) {
 	}
 	target, ok := sortTargets[c.sortBy]
 	if !ok {
-		return nil, usage.Errorf("invalid --sort-by %q: expected key, version, create, mod or "+
-			"value",
+		return nil, usage.Errorf(
+			"invalid --sort-by %q: expected key, version, create, mod or value",
 			c.sortBy)
 	}
 	order, ok := sortOrders[c.order]
@@ -107,9 +107,8 @@ func (c *getCommand) request(key string) (*pb.RangeRequest, error) {
 		return nil, usage.Errorf("invalid --limit %d: must not be negative", c.limit)
 	}
 	if c.keysOnly && c.countOnly {
-		return nil, usage.Errorf("--keys-only and --count-only are mutually exclusive: specify " +
-			"only " +
-			"one of them")
+		return nil, usage.Errorf(
+			"--keys-only and --count-only are mutually exclusive: specify only one of them")
 	}
 	return &pb.RangeRequest{
 		Key: start, RangeEnd: end, Limit: c.limit, SortOrder: order,

@@ -54,8 +54,8 @@ Read the key to find out.`,
 	c.output.Add(cmd)
 	c.keys.AddQuoted(cmd.Flags())
 	cmd.Flags().StringVar(&c.lease, "lease", "",
-		"hexadecimal ID of a lease to attach; the key is deleted when the lease expires or is "+
-			"revoked")
+		"hexadecimal ID of a lease to attach; "+
+			"the key is deleted when the lease expires or is revoked")
 	cmd.Flags().BoolVar(&c.prevKV, "prev-kv", false, "also print the previous value")
 	cmd.Flags().Int64Var(&c.ifMod, "if-mod", -1,
 		"write only if the key's mod revision equals this value (0: only if the key does not "+

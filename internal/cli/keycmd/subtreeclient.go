@@ -72,8 +72,8 @@ func newSubtreeClient(timeout time.Duration, errOut io.Writer) subtreeClient {
 	progress := terminal.NewProgress(errOut)
 	return subtreeClient{nil, timeout, new(progressTimer), progress, sync.OnceFunc(func() {
 		progress.End()
-		fmt.Fprintln(errOut, progname.Adapt("kvorum: the cluster reports too many requests; "+
-			"retrying"))
+		fmt.Fprintln(errOut, progname.Adapt(
+			"kvorum: the cluster reports too many requests; retrying"))
 	}), 1}
 }
 

@@ -22,8 +22,8 @@ func ParseLease(text string) (int64, error) {
 	}
 	if err != nil || id == 0 {
 		return 0,
-			usage.Errorf("invalid lease ID %q: expected a nonzero hexadecimal number, such as "+
-				"7587862094606155", text)
+			usage.Errorf("invalid lease ID %q: expected a nonzero hexadecimal number, "+
+				"such as 7587862094606155", text)
 	}
 	return int64(id), nil
 }

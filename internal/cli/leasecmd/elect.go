@@ -48,9 +48,8 @@ also waits for the candidates in "a/b".`,
 		Annotations: cmdutil.Traits(cmdutil.RunsProgram, cmdutil.StopsItself),
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 || args[0] == "" {
-				return usage.Errorf("elect requires NAME, and PROPOSAL to campaign, got %q (see "+
-					"%s "+
-					"--help)", args, cmd.CommandPath())
+				return usage.Errorf("elect requires NAME, and PROPOSAL to campaign, "+
+					"got %q (see %s --help)", args, cmd.CommandPath())
 			}
 			if len(args) > 1 && c.listen {
 				return usage.Errorf("--listen observes an election and PROPOSAL campaigns in it: " +

@@ -118,8 +118,8 @@ unlocked.`,
 func runElectorGuard(cmd *cobra.Command, args []string) error {
 	token, err := strconv.ParseInt(args[1], 10, 64)
 	if err != nil {
-		return usage.Errorf("invalid fencing token %q: expected an integer, such as the value of "+
-			"KVORUM_ELECTOR_TOKEN", args[1])
+		return usage.Errorf("invalid fencing token %q: "+
+			"expected an integer, such as the value of KVORUM_ELECTOR_TOKEN", args[1])
 	}
 	guard, err := fence.Lock(args[0], token)
 	if errors.Is(err, fence.ErrOld) {

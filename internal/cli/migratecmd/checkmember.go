@@ -49,8 +49,8 @@ func observeMember(
 		MaxRequestBytes: member.Server.MaxRequestBytes,
 	}
 	if source.MemoryBytes == 0 {
-		facts.Memory.Unknown = errors.New("the member's memory limit is unknown: specify " +
-			"--memory-limit")
+		facts.Memory.Unknown = errors.New(
+			"the member's memory limit is unknown: specify --memory-limit")
 	}
 	return member
 }

@@ -93,8 +93,8 @@ but some items could not be checked.`,
 	f.StringVar(&c.manifest, "manifest", "", "read the flags from this static pod manifest")
 	f.StringVar(&c.configFile, "config-file", "", "read the flags from etcd's configuration file")
 	f.StringArrayVar(&c.envFiles, "env-file", nil,
-		"read ETCD_ variables from this systemd EnvironmentFile instead of the environment "+
-			"(repeatable)")
+		"read ETCD_ variables from this systemd EnvironmentFile instead "+
+			"of the environment (repeatable)")
 	flagcheck.MarkPath(f, "manifest", "config-file", "env-file")
 	f.StringVar(&c.memory, "memory-limit", "",
 		"memory that the member may use, such as 8GiB (default: from the process or the manifest)")

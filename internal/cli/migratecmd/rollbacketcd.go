@@ -55,8 +55,8 @@ Kvorum's data is renamed, not deleted.`,
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "etcd can start on %s, without the writes "+
 				"accepted since the cutover, if there was one\nKvorum's data is kept in %s\n"+
 				"After a cutover, roll back ALL members before you start etcd on any of them.\n"+
-				"To stay with Kvorum, remove this member and add it back with an empty data "+
-				"directory.\n", args[0],
+				"To stay with Kvorum, "+
+				"remove this member and add it back with an empty data directory.\n", args[0],
 				strings.Join(kept, " and "))
 			return err
 		},

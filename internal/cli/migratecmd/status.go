@@ -109,8 +109,8 @@ func (s *survey) nextStep(phase Phase, comparison migration.Verdict) string {
 		return "Do not continue: the data differs. Remove each member that differs from the " +
 			"cluster, add it back as etcd with an empty data directory, and report the difference."
 	case len(silent) > 0 && phase == Cutover:
-		return fmt.Sprintf("Start Kvorum on member %s, or repair it; etcd cannot rejoin the "+
-			"cluster.", silent[0].Name)
+		return fmt.Sprintf("Start Kvorum on member %s, or repair it; "+
+			"etcd cannot rejoin the cluster.", silent[0].Name)
 	case len(silent) > 0:
 		return fmt.Sprintf("Start or repair member %s before you continue, or remove it if it is "+
 			"lost; the cutover requires all members.", silent[0].Name)

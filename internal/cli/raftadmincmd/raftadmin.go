@@ -99,9 +99,8 @@ func raftadminArgs(cmd *cobra.Command, args []string) error {
 	case len(args) >= 2:
 		return nil
 	}
-	return usage.Errorf("raftadmin requires TARGET and COMMAND, got %q; the commands are %s (see "+
-		"%s "+
-		"--help)", args,
+	return usage.Errorf(
+		"raftadmin requires TARGET and COMMAND, got %q; the commands are %s (see %s --help)", args,
 		strings.Join(Names(), ", "), cmd.CommandPath())
 }
 

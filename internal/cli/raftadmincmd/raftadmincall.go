@@ -112,12 +112,12 @@ func (c *Call) await(
 	})()
 	c.Progress.Invoking("Await", token)
 	notified := make(chan struct{})
-	wait := time.AfterFunc(noticeDelay, func() {
+	notice := time.AfterFunc(noticeDelay, func() {
 		defer close(notified)
 		c.Progress.Waiting(c.awaited())
 	})
 	resp, err := admin.Await(waiting, token)
-	if !wait.Stop() {
+	if !notice.Stop() {
 		<-notified
 	}
 	switch {
@@ -167,8 +167,8 @@ func (c *Call) explain(err error) error {
 	hint, target := "", c.Members.target
 	switch text := status.Convert(err).Message(); {
 	case strings.Contains(text, notLeaderText) && !c.Leader:
-		hint = progname.Adapt(": send the request to the leader: kvorum raftadmin --leader "+
-			"multi:///") +
+		hint = progname.Adapt(
+			": send the request to the leader: kvorum raftadmin --leader multi:///") +
 			strings.TrimPrefix(target, "multi:///") + ",..."
 	case strings.Contains(text, notLeaderText):
 		hint = progname.Adapt(": run \"kvorum status\" to find the leader")

@@ -75,9 +75,8 @@ func runEtcd(cmd *cobra.Command, args []string) error {
 			err := procgroup.Exec(etcd, append([]string{cmdutil.EtcdName}, args...), os.Environ())
 			return fmt.Errorf("failed to run %s=%s: %w", proxyVariable, etcd, err)
 		}
-		return usage.Errorf("Kvorum does not include etcd grpc-proxy: run etcd's own grpc-proxy, " +
-			"which " +
-			"works with Kvorum members")
+		return usage.Errorf("Kvorum does not include etcd grpc-proxy: " +
+			"run etcd's own grpc-proxy, which works with Kvorum members")
 	}
 	if slices.Contains(args, dryRunArgument) {
 		return printForcedPlan(cmd, config.Etcd, args)
@@ -163,9 +162,8 @@ func runGateway(ctx context.Context, args []string, std daemon.Streams) error {
 		return usage.Errorf("etcd gateway: %w", err)
 	}
 	if flags.NArg() != 1 || flags.Arg(0) != "start" {
-		return usage.Errorf("etcd gateway: expected the subcommand start, for example: etcd " +
-			"gateway " +
-			"start --endpoints=10.0.0.1:2379")
+		return usage.Errorf("etcd gateway: expected the subcommand start, for example: " +
+			"etcd gateway start --endpoints=10.0.0.1:2379")
 	}
 	if *srv != "" {
 		return usage.Errorf("etcd gateway: --discovery-srv is not supported: list the members' " +

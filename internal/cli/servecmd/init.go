@@ -84,8 +84,8 @@ renewals do not exceed that validity.`,
 	output.Add(cmd)
 	f := cmd.Flags()
 	for key, help := range map[string]string{
-		"archive": "`LOCATION` of an encrypted continuous backup: a shared directory or " +
-			"s3://BUCKET/PREFIX",
+		"archive": "`LOCATION` of an encrypted continuous backup: " +
+			"a shared directory or s3://BUCKET/PREFIX",
 		"witness":       "`LOCATION` of a witness for 2 or 4 members",
 		"memory-budget": "`SIZE` of the memory that each member may use, such as 2GiB",
 	} {

@@ -52,8 +52,8 @@ func printRevocations(out io.Writer, dir string, result provision.Result, allMov
 	knowsSecrets := false
 	for _, r := range result.Revoked {
 		if r.Partial {
-			fmt.Fprintf(out, "Revoked only the certificates that were issued to %s since the "+
-				"rebuild.\n", r.Name)
+			fmt.Fprintf(out,
+				"Revoked only the certificates that were issued to %s since the rebuild.\n", r.Name)
 			continue
 		}
 		fmt.Fprintf(out, "Revoked the certificates of %s.", r.Name)

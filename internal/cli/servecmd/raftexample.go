@@ -81,9 +81,8 @@ func (c *raftexampleCommand) member() (*config.Config, *node.Config, error) {
 	urls := netutil.SplitAddress(c.cluster)
 	switch {
 	case c.id < 1 || c.id > len(urls):
-		return nil, nil, usage.Errorf("invalid --id %d: must be this member's position in "+
-			"--cluster, "+
-			"between 1 and %d",
+		return nil, nil, usage.Errorf(
+			"invalid --id %d: must be this member's position in --cluster, between 1 and %d",
 			c.id, len(urls))
 	case c.port < 1 || c.port > 65535:
 		return nil, nil, usage.Errorf("invalid --port %d: must be between 1 and 65535", c.port)

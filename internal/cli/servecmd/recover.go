@@ -174,8 +174,8 @@ func (c *recoverCommand) run(cmd *cobra.Command, _ []string) error {
 	case c.atRestart && (c.start || c.Rehearsal):
 		return usage.Errorf("recover: --at-restart excludes --start and --rehearsal")
 	case cmd.Flags().Changed("cluster") && (c.Cluster == "" || c.All || c.Rehearsal):
-		return usage.Errorf("recover: --cluster requires a name, and excludes --all and " +
-			"--rehearsal")
+		return usage.Errorf(
+			"recover: --cluster requires a name, and excludes --all and --rehearsal")
 	case c.Fence && c.Rehearsal:
 		return usage.Errorf("recover: --fence and --rehearsal are mutually exclusive")
 	case c.pid != 0 && c.atRestart && len(c.args) > 0:

@@ -39,8 +39,8 @@ const (
 	maxRecoverInputBytes = 1 << 20
 )
 
-var restartAdvice = fmt.Sprintf("Restart the member within %v, for example with \"kubectl delete "+
-	"pod\".", recoverRequestLife)
+var restartAdvice = fmt.Sprintf(
+	"Restart the member within %v, for example with \"kubectl delete pod\".", recoverRequestLife)
 
 // restartRequest is the content of recoverRequestFile. A new request replaces the previous one.
 type restartRequest struct {

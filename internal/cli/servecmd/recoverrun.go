@@ -23,11 +23,11 @@ import (
 
 // recover inspects the cluster, prints the plan, and carries it out after the confirmation.
 func (c *recoverCommand) recover(
-	cmd *cobra.Command, flags *config.Config, member *node.Config,
+	cmd *cobra.Command, flags *config.Config, cfg *node.Config,
 ) error {
 	defer cmdutil.ExitIfCanceled(cmd.Context())() // a recovery survives a crash at any point
-	defer c.Begin(cmd, flags, member.Server)()
-	survey, err := c.inspect(member)
+	defer c.Begin(cmd, flags, cfg.Server)()
+	survey, err := c.inspect(cfg)
 	if err != nil {
 		return err
 	}
@@ -70,9 +70,9 @@ func (c *recoverCommand) recover(
 	return errors.Join(err, c.Job.Plan.Err())
 }
 
-func (c *recoverCommand) inspect(member *node.Config) (survey *recovery.Survey, err error) {
+func (c *recoverCommand) inspect(nodeCfg *node.Config) (survey *recovery.Survey, err error) {
 	cfg := &c.Cfg
-	o, err := recovery.OptionsOf(member)
+	o, err := recovery.OptionsOf(nodeCfg)
 	if err != nil {
 		return nil, err
 	}

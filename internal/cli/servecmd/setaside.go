@@ -143,8 +143,8 @@ func (c *setAsideCommand) run(cmd *cobra.Command, args []string) error {
 	c.dataDir = args[0]
 	inner := filepath.Join("member", "snap", "kvorum") // has the identity in the nested layout
 	if abs, _ := filepath.Abs(c.dataDir); c.dataDir == "" || strings.HasSuffix(abs, inner) {
-		return usage.Errorf("set-aside: %q is not a data directory: specify the member's "+
-			"--data-dir",
+		return usage.Errorf(
+			"set-aside: %q is not a data directory: specify the member's --data-dir",
 			c.dataDir)
 	}
 	do := func() (setAsideResult, error) { return c.move(cmd.Context()) }
@@ -154,8 +154,8 @@ func (c *setAsideCommand) run(cmd *cobra.Command, args []string) error {
 	result, err := do()
 	switch {
 	case errors.Is(err, datadir.ErrInUse):
-		return usage.Errorf("set-aside: %s is in use: stop the member or, in a pod, pass "+
-			"--at-restart", c.dataDir)
+		return usage.Errorf(
+			"set-aside: %s is in use: stop the member or, in a pod, pass --at-restart", c.dataDir)
 	case errors.Is(err, datadir.ErrForeign):
 		return usage.Errorf("set-aside: %s holds no member's data: specify the member's --data-dir",
 			c.dataDir)
@@ -258,8 +258,8 @@ func (c *setAsideCommand) checkRoot(p *restoreplan.Plan) error {
 	}
 	defer dir.Close()
 	if dir.IsHost() {
-		return usage.Errorf("%s belongs to an application built on package host: move it away "+
-			"instead", c.dataDir)
+		return usage.Errorf(
+			"%s belongs to an application built on package host: move it away instead", c.dataDir)
 	}
 	if err := dir.FindLog(c.logDir); err != nil {
 		return err

@@ -255,9 +255,10 @@ func (c *snapshotSaveCommand) checkComplete(saved []savedSnapshot) (err error) {
 				"--endpoints, or accept it with --stale", s.File)))
 		}
 		if len(s.LeftOut) > 0 && !c.all && !c.rootOnly {
-			err = errors.Join(err, progname.Errorf("%s leaves out the data of %s: for a complete "+
-				"backup, run \"kvorum snapshot save --all DIRECTORY\", or accept it with "+
-				"--root-only", s.File, textutil.Pluralize(len(s.LeftOut), "logical cluster")))
+			err = errors.Join(err, progname.Errorf("%s leaves out the data of %s: "+
+				"for a complete backup, run \"kvorum snapshot save --all DIRECTORY\", "+
+				"or accept it with --root-only",
+				s.File, textutil.Pluralize(len(s.LeftOut), "logical cluster")))
 		}
 	}
 	return err

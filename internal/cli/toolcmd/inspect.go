@@ -112,8 +112,8 @@ data are not shown. With -o json, each record is one line.`,
 	}
 	c.output.Add(cmd)
 	cmd.Flags().Uint64Var(&c.from, "from", 0, "index of the first entry to list")
-	cmd.Flags().Uint64Var(&c.to, "to", 0, "index of the last entry to list (0: to the end of the "+
-		"log)")
+	cmd.Flags().Uint64Var(&c.to, "to", 0,
+		"index of the last entry to list (0: to the end of the log)")
 	cmd.Flags().BoolVar(&c.all, "all", false, "also list records that are not entries")
 	return cmd
 }

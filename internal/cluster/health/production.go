@@ -46,15 +46,15 @@ var checklist = []row{
 	{
 		code: PeerPortOpen, severity: Error, scope: ScopeMember,
 		message: "{member} requires no certificate at {detail}, so anyone can act as a peer",
-		remedy: "use only https peer URLs, with --peer-cert-file, --peer-key-file and " +
-			"--peer-trusted-ca-file",
+		remedy: "use only https peer URLs, with --peer-cert-file, " +
+			"--peer-key-file and --peer-trusted-ca-file",
 	},
 	{
 		code: SharedCA, severity: Error, scope: ScopeMember,
 		message: "the peer port of {member} trusts {detail}, so a client certificate for a " +
 			"member's host can act as a peer",
-		remedy: "set --peer-trusted-ca-file to a CA that signs only members, or set " +
-			"--peer-cert-allowed-cn",
+		remedy: "set --peer-trusted-ca-file to a CA that signs only members, " +
+			"or set --peer-cert-allowed-cn",
 	},
 	{
 		code: SecurityIgnored, severity: Error, scope: ScopeMember,
@@ -75,8 +75,8 @@ var checklist = []row{
 	{
 		code: OpenAllowed, severity: Error, scope: ScopeMember,
 		message: "{member} allows logical clusters without access control",
-		remedy: "remove --forbid-open-clusters=false, and let Prometheus scrape " +
-			"--listen-metrics-urls",
+		remedy: "remove --forbid-open-clusters=false, " +
+			"and let Prometheus scrape --listen-metrics-urls",
 	},
 	{
 		code: NoRedundancy, severity: Error, scope: ScopeStore,

@@ -48,9 +48,9 @@ func (s Store) checkSafeguards() (all []Observation) {
 	return all
 }
 
-const revokedPeerRemedy = "the members have different revocation lists, so one may reject the " +
-	"certificates of its peers: install the current files on every member; otherwise, check the " +
-	"network"
+const revokedPeerRemedy = "the members have different revocation lists, " +
+	"so one may reject the certificates of its peers: install the current files on every member; " +
+	"otherwise, check the network"
 
 // differsInRevocations reports whether two members enforce different lists. Members that can
 // connect to each other agree within a second.

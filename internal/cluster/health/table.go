@@ -220,9 +220,8 @@ var table = []row{
 	{
 		code: ForeignPeer, severity: Error, scope: ScopeMember,
 		message: "{member} runs as a member of another cluster",
-		remedy: "if only some members were restored, restore the same backup with the same " +
-			"token on the others; otherwise, check the data directory and the peer URLs of " +
-			"{member}",
+		remedy: "if only some members were restored, restore the same backup with the same token " +
+			"on the others; otherwise, check the data directory and the peer URLs of {member}",
 	},
 	{
 		code: SeparateClusters, severity: Critical, scope: ScopeStore,
@@ -594,8 +593,8 @@ var table = []row{
 		message: "{detail}, which is too little for the database",
 		remedy:  "free up or add disk space or memory",
 		texts: texts{
-			StatusWarning: "{detail}, which is too little for the database: free up or add " +
-				"resources",
+			StatusWarning: "{detail}, which is too little for the database: " +
+				"free up or add resources",
 		},
 	},
 	{
@@ -619,8 +618,8 @@ var table = []row{
 	{
 		code: OneWayLink, severity: Warning, scope: ScopeMachine, effects: explainsQuorum,
 		message: "{peer} reaches {member}, but {member} cannot reach {peer}: {detail}",
-		remedy: "open the peer port of {peer} in the firewalls, and check its peer URL and " +
-			"--listen-peer-urls",
+		remedy: "open the peer port of {peer} in the firewalls, " +
+			"and check its peer URL and --listen-peer-urls",
 		command: networkCommand,
 	},
 	{

@@ -230,7 +230,7 @@ func (p *Process) totals(ctx context.Context, c *http.Client) (totals, error) {
 // Mean returns the mean of the readings that lie entirely between from and to. ok is false if there
 // are none, which can happen if the period is barely longer than Every.
 func (p *Process) Mean(from, to time.Time) (mean Reading, ok bool) {
-	whole, sync := 0.0, 0.0
+	whole, syncs := 0.0, 0.0
 	for _, r := range p.Readings {
 		if r.At.Add(-r.Length).Before(from) || r.At.After(to) {
 			continue
@@ -245,13 +245,13 @@ func (p *Process) Mean(from, to time.Time) (mean Reading, ok bool) {
 		mean.LogBytes += r.LogBytes * n
 		mean.ReceivedBytes += r.ReceivedBytes * n
 		mean.SentBytes += r.SentBytes * n
-		sync += float64(r.Sync) * r.Syncs * n
+		syncs += float64(r.Sync) * r.Syncs * n
 	}
 	if whole == 0 {
 		return Reading{}, false
 	}
 	if mean.Syncs > 0 {
-		mean.Sync = time.Duration(sync / mean.Syncs)
+		mean.Sync = time.Duration(syncs / mean.Syncs)
 	}
 	mean.CPU /= whole
 	mean.MachineCPU /= whole

@@ -56,8 +56,8 @@ func (h *HTTP) Get(ctx context.Context, target string, out any) error {
 	mayBeKvorum := func(err error) bool { return !errors.Is(err, errNotSupported) }
 	if !slices.ContainsFunc(causes, mayBeKvorum) {
 		// Every endpoint has responded, so a retry cannot help.
-		return fmt.Errorf("%w: this command requires Kvorum; specify a current member with "+
-			"--endpoints", errNotSupported)
+		return fmt.Errorf("%w: this command requires Kvorum; "+
+			"specify a current member with --endpoints", errNotSupported)
 	}
 	return usage.Unavailable(noResponseError{failures, causes})
 }

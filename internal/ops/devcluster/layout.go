@@ -236,8 +236,8 @@ func pickPorts(first int, taken map[int]bool, free func(string) bool) (int, erro
 			return port, nil
 		}
 	}
-	return 0, usage.Errorf("no pair of free ports found starting at %d: specify another "+
-		"--base-port", first)
+	return 0, usage.Errorf(
+		"no pair of free ports found starting at %d: specify another --base-port", first)
 }
 
 // checkFree returns an error if one of the saved addresses is in use.

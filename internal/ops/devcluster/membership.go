@@ -305,8 +305,8 @@ func (c *Cluster) markRemoved(i int, name string) error {
 		ctx, cancel := context.WithTimeout(context.Background(), exitTimeout)
 		defer cancel()
 		if _, err := m.ExitStatus(ctx); err != nil {
-			ended = errors.Join(fmt.Errorf("%s was removed but did not exit within %v, so it was "+
-				"stopped", name, exitTimeout), stop(m))
+			ended = errors.Join(fmt.Errorf("%s was removed but did not exit within %v, "+
+				"so it was stopped", name, exitTimeout), stop(m))
 		}
 	}
 	next := *c.layout.Load()

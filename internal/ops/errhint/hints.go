@@ -73,12 +73,12 @@ var requestHints = []struct {
 		rpctypes.ErrGRPCRequestTooLarge,
 		"split the request, or start the members with a larger --max-request-bytes",
 	},
-	{rpctypes.ErrGRPCTooManyOps, "split the transaction, or start the members with a larger " +
-		"--max-txn-ops"},
+	{rpctypes.ErrGRPCTooManyOps,
+		"split the transaction, or start the members with a larger --max-txn-ops"},
 	{
 		rpctypes.ErrGRPCCompacted,
-		"request a newer revision, or omit the revision: kvorum status -o json shows the current " +
-			"revision",
+		"request a newer revision, or omit the revision: " +
+			"kvorum status -o json shows the current revision",
 	},
 	{rpctypes.ErrGRPCFutureRev, "kvorum status -o json shows the current revision"},
 	{rpctypes.ErrGRPCLeaseNotFound, "list the active leases with kvorum lease list"},
@@ -87,8 +87,8 @@ var requestHints = []struct {
 		"let the cluster choose the ID, or list the IDs in use with kvorum lease list",
 	},
 	{rpctypes.ErrGRPCInvalidAuthToken, "authenticate again with --user NAME:PASSWORD"},
-	{rpctypes.ErrGRPCAuthNotEnabled, "omit --user, or enable authentication with kvorum auth " +
-		"enable"},
+	{rpctypes.ErrGRPCAuthNotEnabled,
+		"omit --user, or enable authentication with kvorum auth enable"},
 	{
 		rpctypes.ErrGRPCUserAlreadyExist,
 		"list the users with kvorum user list; change a password with kvorum user passwd",

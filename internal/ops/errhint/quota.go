@@ -13,8 +13,8 @@ const quotaHint = "delete keys under the prefix, or raise its limit with kvorum 
 
 // The two remedies for a full database. The one that discards nothing always comes first.
 const (
-	raiseQuota = "raise --quota-backend-bytes (kvorum cluster update raises a logical cluster's " +
-		"quota)"
+	raiseQuota = "raise --quota-backend-bytes " +
+		"(kvorum cluster update raises a logical cluster's quota)"
 	compact = "run kvorum compact REVISION (\"kvorum du\" shows the revision and the largest " +
 		"prefixes; " + health.CompactionRisk + ")"
 )

@@ -105,6 +105,6 @@ func (b Batch) dryRun(growth *keyspb.Growth) *keyspb.DryRunRequest {
 }
 
 func (b Batch) rejected(err error) error {
-	return fmt.Errorf("nothing was written, because a dry run of the keys from %q onward failed: "+
-		"%w", b[0].Key, err)
+	return fmt.Errorf("nothing was written, "+
+		"because a dry run of the keys from %q onward failed: %w", b[0].Key, err)
 }

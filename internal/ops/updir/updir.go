@@ -93,8 +93,7 @@ func Read(dir string, into interface{ common() *Layout }) error {
 	}
 	l := into.common()
 	if err := json.Unmarshal(data, into); err != nil {
-		return usage.Errorf("%s is corrupt (%w): restore it, or start another cluster with "+
-			"--dir",
+		return usage.Errorf("%s is corrupt (%w): restore it, or start another cluster with --dir",
 			path, err)
 	}
 	if l.Format > LayoutFormat {

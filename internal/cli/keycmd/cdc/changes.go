@@ -66,8 +66,8 @@ func (f *Flags) Add(flags *pflag.FlagSet) {
 			"machine (by default the URL with its query hashed; a file resumes at its end)")
 	flags.StringVar(&f.Prefix, "prefix", "", "deliver only changes to keys with this prefix")
 	flags.DurationVar(&f.Progress, "progress", 5*time.Second,
-		"interval between progress lines, which report the revision up to which all changes were "+
-			"sent")
+		"interval between progress lines, "+
+			"which report the revision up to which all changes were sent")
 	flags.IntVar(&f.Batch, "batch", maxDeliveryChunks,
 		"maximum number of revisions in one POST request")
 	flags.IntVar(&f.MaxPostBytes, "max-post-bytes", 0,
@@ -244,9 +244,7 @@ func (d *delivery) runSession(ctx context.Context) (err error) {
 		d.checkpoint, err = acquireCheckpoint(ctx, d.client, name, owner, d.timeout,
 			func(holder string) {
 				d.note("%s is already delivering the feed %s; waiting until it exits or is "+
-					"unresponsive for %v; to run a separate feed that starts at --rev, "+
-					"set "+
-					"--name",
+					"unresponsive for %v; to run a separate feed that starts at --rev, set --name",
 					holder, name, lockTTL)
 			})
 		if err != nil {

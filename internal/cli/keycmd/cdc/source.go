@@ -91,8 +91,8 @@ func (s *source) run(ctx context.Context) error {
 				}
 			}
 			s.resync = cmp.Or(s.resync, compactedReason)
-			s.note("changes from revision %d onward have been compacted; sending the full state "+
-				"instead",
+			s.note("changes from revision %d onward have been compacted; "+
+				"sending the full state instead",
 				s.next)
 		case isRetryable(err):
 			s.note("%v; retrying", err)

@@ -34,8 +34,8 @@ func (f *Flags) Add(to *pflag.FlagSet) {
 	to.StringVar(&f.Election, "election", "", "`name` of the election, shared by all instances")
 	to.StringVar(&f.ID, "id", host, "unique `name` of this instance")
 	to.StringVar(&f.Namespace, "election-namespace", "default",
-		"namespace that separates elections with the same name; in Kubernetes, the Kubernetes "+
-			"namespace")
+		"namespace that separates elections with the same name; "+
+			"in Kubernetes, the Kubernetes namespace")
 	to.DurationVar(&f.TTL, "ttl", 10*time.Second,
 		"how long an unresponsive leader keeps its leadership before another instance takes over")
 	to.StringVar(&f.HTTP, "http", "", "`address` on which to serve the current leader over HTTP, "+
@@ -46,8 +46,8 @@ func (f *Flags) Add(to *pflag.FlagSet) {
 		"that stores the election, if this process runs outside it (also KUBECONFIG)")
 	flagcheck.MarkPath(to, "kubeconfig")
 	to.StringVar(&f.Lock, "lock", leases, "Kubernetes resource that stores the election: "+
-		"`leases`, or endpoints to share an election with the old leader-elector during a "+
-		"migration")
+		"`leases`, or endpoints to share an election "+
+		"with the old leader-elector during a migration")
 	to.StringVar(&f.Label, "label", "", "Kubernetes label (`NAME=VALUE`) to set on the leader's "+
 		"pod only, so that a Service can select it")
 	to.IntVar(&f.Priority, "priority", 0,
@@ -72,8 +72,8 @@ func (f *Flags) InKubernetes() bool {
 func (f *Flags) Check() error {
 	switch {
 	case f.Election == "":
-		return usage.Errorf("--election must not be empty: specify the name that all instances " +
-			"share")
+		return usage.Errorf(
+			"--election must not be empty: specify the name that all instances share")
 	case f.ID == "":
 		return usage.Errorf("--id must not be empty: specify a unique name for this instance")
 	case strings.Contains(f.Namespace, "/") || f.Namespace == "":

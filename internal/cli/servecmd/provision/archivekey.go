@@ -103,13 +103,13 @@ func mergeKeyFiles(files []secret.KeyFile) []byte {
 
 // retiredPublicKeys returns the public keys of the retired keys in a file.
 func retiredPublicKeys(f secret.KeyFile) (keys []string) {
-	for _, secret := range f.Keys {
-		if slices.Contains(f.Active, secret) {
+	for _, secretKey := range f.Keys {
+		if slices.Contains(f.Active, secretKey) {
 			continue
 		}
-		if key, err := age.ParseX25519Identity(secret); err == nil {
+		if key, err := age.ParseX25519Identity(secretKey); err == nil {
 			keys = append(keys, key.Recipient().String())
-		} else if key, err := age.ParseHybridIdentity(secret); err == nil {
+		} else if key, err := age.ParseHybridIdentity(secretKey); err == nil {
 			keys = append(keys, key.Recipient().String())
 		}
 	}

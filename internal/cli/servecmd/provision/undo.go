@@ -31,9 +31,9 @@ func (d *directory) planUndo() error {
 		return usage.Errorf("the old CAs cannot sign, so the rotation cannot be canceled: "+
 			"continue with --rotate-ca %s", StepSwitch)
 	case r.Step != StepTrust && err != nil:
-		return usage.Errorf("cannot undo --rotate-ca %s without the files in %s, which release "+
-			"0.6.0 did not keep (%v): restore the directory from your copy, or continue the "+
-			"rotation", r.Step, d.path(previousDir), err)
+		return usage.Errorf("cannot undo --rotate-ca %s without the files in %s, "+
+			"which release 0.6.0 did not keep (%v): restore the directory from your copy, "+
+			"or continue the rotation", r.Step, d.path(previousDir), err)
 	}
 	r.Step = map[string]string{StepFinish: StepSwitch, StepSwitch: StepTrust}[r.Step]
 	r.Written, r.Undoing = false, true
