@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"math/rand/v2"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -69,6 +70,64 @@ func TestRevertedMajorityDoesNotOverwrite(t *testing.T) {
 			t.Errorf("the intact member has the sum %d and reports %+v", intact.state.Sum, c)
 		}
 	})
+}
+
+// TestMachineImages restores every member from a copy of another age. The newest copy starts last,
+// and the group must continue with it.
+func TestMachineImages(t *testing.T) {
+	const never = -1
+	truncating := Limits{LogKeepBytes: 1, LogFlushBytes: 1 << 10, SegmentBytes: 4 << 10}
+	for name, c := range map[string]struct {
+		// demoteAfter is the number of copies after which the last member becomes a learner.
+		demoteAfter int
+		limits      Limits
+	}{
+		"the first election waits for a voter":    {demoteAfter: never},
+		"a learner sends entries":                 {demoteAfter: 0},
+		"a learner sends a snapshot":              {demoteAfter: 0, limits: truncating},
+		"the voters take the learner for a voter": {demoteAfter: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g := newGroup(t, c.limits)
+				defer g.close()
+				const writes = 200 // before each copy
+				newest := g.nodes[2]
+				var images []*vfs.MemFS
+				for i, n := range g.nodes {
+					if i == c.demoteAfter {
+						demotion := Reconfiguration{Learn: []MemberID{newest.id}}
+						if err := reconfigure(t, g.nodes[0], demotion); err != nil {
+							t.Fatal(err)
+						}
+					}
+					for range writes {
+						add(t, g.nodes[0], 1)
+					}
+					time.Sleep(time.Second) // for the commit index to be saved
+					synctest.Wait()
+					images = append(images, n.fs.CrashClone(vfs.CrashCloneCfg{
+						UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(1, 1)),
+					}))
+				}
+				g.close()
+				for i, n := range g.nodes {
+					if n.fs = images[i]; n == newest {
+						time.Sleep(5 * time.Second) // enough for several elections
+					}
+					g.start(n)
+				}
+				if sum := add(t, g.leader(), 1); sum != 3*writes+1 {
+					t.Errorf("the sum is %d, want %d", sum, 3*writes+1)
+				}
+				for _, n := range g.nodes {
+					if conflicts := n.Conflicts(); len(conflicts) > 0 {
+						t.Errorf("member %s reports %+v", n.id, conflicts)
+					}
+				}
+			})
+		})
+	}
 }
 
 func TestOnePeerDoesNotRemoveAMemberOfAQuorum(t *testing.T) {

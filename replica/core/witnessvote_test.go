@@ -132,6 +132,30 @@ func TestRivalWithTheSameLogIsNotAhead(t *testing.T) {
 	}
 }
 
+// TestWitnessDefersToThePeers lets member 2 campaign with a fresh record, while member 1 is silent.
+// If member 2 has a reverted disk, only member 1 has the newest entries (invariant R52).
+func TestWitnessDefersToThePeers(t *testing.T) {
+	for name, test := range map[string]struct{ peerIsAhead, justStarted, grants bool }{
+		"no reason to wait":           {grants: true},
+		"the peer has a longer log":   {peerIsAhead: true},
+		"the member has just started": {justStarted: true},
+	} {
+		world := ledWithWitness(t, 2)
+		m := world.members[1]
+		world.step(m, Campaign{})
+		world.writeLog(m)
+		c, ws := m.core, &m.core.witnesses
+		c.ticks, c.sinceLeaderContact, ws.campaign.requestedAt, ws.list[0].loadedAt = 20, 20, 2, 10
+		ws.hadLeader = !test.justStarted
+		if test.peerIsAhead {
+			ws.campaign.ahead, ws.campaign.aheadAt = 1, c.ticks
+		}
+		if grants := ws.advanceCandidate(c, ws.list[0]); grants != test.grants {
+			t.Errorf("%s: granted %t", name, grants)
+		}
+	}
+}
+
 // TestPreVoteNeedsAFreshRecord starts at tick 20, with a pre-vote that was requested at tick 2 and
 // a record that was loaded at tick 10.
 func TestPreVoteNeedsAFreshRecord(t *testing.T) {
