@@ -8,5 +8,6 @@
 //
 // The oracle never reports a violation because the machine is slow. Safety rules compare what
 // members have returned, and liveness rules wait for a long time. A short wait only limits how long
-// the product gets to misbehave before the next step.
+// the product gets to misbehave before the next step. Two rules do depend on timing, so a sequence
+// that breaks one of them on real processes runs again.
 package operator

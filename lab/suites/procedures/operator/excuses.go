@@ -28,6 +28,10 @@ const (
 	// unavailable until the operator resolves the conflict.
 	NoIntactQuorum Excuse = "a damaged member ran while the intact members had no quorum"
 
+	// Members that cannot reach each other cannot compare their histories, and those in a minority
+	// do not serve.
+	Partitioned Excuse = "some members could not reach the others"
+
 	// One of two members cannot continue alone if it may have missed writes, or if it cannot write
 	// the witness.
 	WitnessCannotVote Excuse = "the witness cannot vote for the remaining member"

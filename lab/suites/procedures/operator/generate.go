@@ -12,7 +12,9 @@ import (
 // order, and clients write. Each seed draws only two kinds of mistakes, so that one kind is often
 // repeated or undone (Groce et al., "Swarm Testing", ISSTA 2012).
 func Generate(seed uint64) Sequence {
-	g := &generator{rand: rand.New(rand.NewPCG(seed, 0))}
+	g := &generator{
+		rand: rand.New(rand.NewPCG(seed, 0)), variation: rand.New(rand.NewPCG(seed, 1)),
+	}
 	g.Size = pick(g, 1, 2, 2, 2, 2, 2, 2, 3, 3, 3, 3, 5)
 	g.Host = g.chance(25)
 	g.Autopilot = !g.Host && g.chance(60)
@@ -22,6 +24,9 @@ func Generate(seed uint64) Sequence {
 	first, second := pick(g, g.mistakes()...), pick(g, g.mistakes()...)
 	if g.Host && g.chance(40) {
 		g.rollingRestart(g.Size > 1 && g.chance(50))
+	}
+	if g.Size > 2 && g.variation.IntN(4) == 0 {
+		g.restoreImages()
 	}
 	g.incident(first)
 	for range pick(g, 1, 1, 2) {
@@ -38,10 +43,12 @@ func Generate(seed uint64) Sequence {
 
 type generator struct {
 	Sequence
-	rand  *rand.Rand
-	down  Machines
-	aside Machines // machines whose volume is not mounted
-	done  map[Action]bool
+	rand *rand.Rand
+	// variation draws the details that leave the incidents of a seed as they are.
+	variation *rand.Rand
+	down      Machines
+	aside     Machines // machines whose volume is not mounted
+	done      map[Action]bool
 }
 
 // mistakes returns the mistakes that the configuration allows, repeated by weight. Start stands for
@@ -104,6 +111,22 @@ func (g *generator) rollingRestart(newDisks bool) {
 		}
 		g.start(only(m))
 	}
+}
+
+// restoreImages backs up one machine after the other, loses all, and restores them. The machines
+// start together, or the newest copy is first.
+func (g *generator) restoreImages() {
+	var newest Machines
+	for _, m := range g.variation.Perm(g.Size) {
+		newest = only(m)
+		g.Steps = append(g.Steps, Step{Snapshot, newest}, Step{Action: Write})
+	}
+	g.add(Kill, g.production())
+	g.add(Revert, g.production())
+	if g.variation.IntN(2) == 0 {
+		g.add(Start, newest)
+	}
+	g.start(g.production())
 }
 
 // outage stops machines, makes a mistake on some of them, and starts them again.
@@ -218,6 +241,11 @@ func (g *generator) add(action Action, on Machines) {
 		g.done = make(map[Action]bool)
 	}
 	g.done[action] = true
+	if action == Kill && g.variation.IntN(4) == 0 {
+		action = CutPower
+	} else if action == Start && on != g.production() && g.variation.IntN(6) == 0 {
+		action = StartApart
+	}
 	g.Steps = append(g.Steps, Step{action, on})
 }
 

@@ -20,6 +20,7 @@ func (o *Oracle) Adopt(members Machines) {
 	if o.group.excuse == "" && o.group.members == members && o.group.intact == members {
 		return
 	}
+	o.groups++
 	o.group = group{members: members, intact: members, disks: o.mounted}
 	for _, m := range members.list() {
 		for w := range o.mounted[m].holds {
@@ -35,8 +36,19 @@ func (o *Oracle) Adopt(members Machines) {
 	o.setUp(o.up)
 }
 
+// Partition records that some machines cannot reach the others, until Heal. No machine is required
+// to serve before the cluster is adopted again.
+func (o *Oracle) Partition() {
+	o.partitioned, o.newest = true, nil
+	o.void(Partitioned)
+}
+
+// Heal records that all machines can reach each other again.
+func (o *Oracle) Heal() { o.partitioned = false }
+
 // Start records that machines start together.
 func (o *Oracle) Start(machines Machines) {
+	o.startImages(o.up | machines)
 	for _, m := range machines.list() {
 		o.mounted[m].fenced = false
 		if o.mounted[m] != o.group.disks[m] {
@@ -57,6 +69,7 @@ func (o *Oracle) Stop(machines Machines, engaged bool) {
 			g.survivors = 0
 		}
 	}
+	o.newest = nil
 	o.setUp(o.up &^ machines)
 }
 
@@ -67,6 +80,9 @@ func (o *Oracle) Grow() { o.group = group{excuse: NoIntactQuorum} }
 // Damage records that members are no longer intact although they have the same disks.
 func (o *Oracle) Damage(machines Machines) {
 	o.group.intact &^= machines
+	for _, m := range machines.list() {
+		o.mounted[m].imageOf = 0
+	}
 	o.setUp(o.up)
 }
 

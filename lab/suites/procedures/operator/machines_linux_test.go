@@ -71,7 +71,7 @@ func newSite(t testing.TB, cfg Config, programs binaries) *site {
 		harness.Must(t, os.RemoveAll(s.dir))
 	})
 	if harness.CanMount() {
-		harness.MountMemory(t, s.dir, "2048m") // for speed: no action loses unsynced data
+		harness.MountMemory(t, s.dir, "2048m") // for speed
 	}
 	for m, member := range s.machines {
 		home, name := filepath.Join(s.dir, only(m).String()), only(m%cfg.Size).String()

@@ -15,10 +15,16 @@ const (
 	KeepsLastCopy Rule = "the last copy of an acknowledged write is never destroyed"
 	OneState      Rule = "members that replicate to each other have the same data"
 	CopyIsApart   Rule = "a staging copy never replaces a running member"
-	// StopsCleanly is the one rule that a slow machine can break, by delaying one of the signals.
+	OneHistory    Rule = "no member mixes the writes of two histories"
+	AppliesWrites Rule = "a member has the write that it has just acknowledged"
+	RecoversOnce  Rule = "a recovery is rejected if the witness shows another one"
+	WitnessVotes  Rule = "kvorum status does not succeed while the witness is pending"
+)
+
+// Safety rules that a slow machine can break, by delaying a signal or the start of a member.
+const (
 	StopsCleanly Rule = "a shutdown of both members leaves either able to continue"
-	RecoversOnce Rule = "a recovery is rejected if the witness shows another one"
-	WitnessVotes Rule = "kvorum status does not succeed while the witness is pending"
+	ElectsNewest Rule = "copies of one history continue with the newest, if its member runs"
 )
 
 // Liveness rules, which must hold eventually.
@@ -56,6 +62,9 @@ type Disk struct {
 	machine int
 	// fenced is set if the disk's witness records a recovery from another disk.
 	fenced bool
+	// imageOf is the number of the healthy group of which the disk is an image, or 0. It is reset
+	// when a quorum runs with the disk, which can begin another history.
+	imageOf int
 }
 
 // committed reports whether the disk records w as committed, because its member appended a later
@@ -94,11 +103,21 @@ type Oracle struct {
 	// sharesDiffer is set once some machine mounts a copy of the witness's share.
 	sharesDiffer, shareReadOnly bool
 	shareTouched                bool // by any action
+	partitioned                 bool
+
+	// previous has, for each acknowledged write, the acknowledged one before it in its history.
+	previous map[WriteID]WriteID
+	groups   int // the number of groups so far
+	// newest has the writes that every member must serve under ElectsNewest, until one stops.
+	newest []WriteID
 }
 
 // NewOracle returns the oracle for a cluster with empty disks that has not started yet.
 func NewOracle(cfg Config) *Oracle {
-	o := &Oracle{cfg: cfg, Excused: make(map[Excuse]bool), acked: make(map[WriteID]int)}
+	o := &Oracle{
+		cfg: cfg, Excused: make(map[Excuse]bool), acked: make(map[WriteID]int),
+		previous: make(map[WriteID]WriteID),
+	}
 	for _, m := range cfg.production().list() {
 		o.Mount(m, o.NewDisk(nil))
 	}
@@ -111,7 +130,7 @@ func (o *Oracle) NewDisk(original *Disk) *Disk {
 	d := &Disk{holds: make(map[WriteID]WriteID)}
 	if original != nil {
 		maps.Copy(d.holds, original.holds)
-		d.machine = original.machine
+		d.machine, d.imageOf = original.machine, original.imageOf
 	}
 	o.disks = append(o.disks, d)
 	return d
@@ -171,6 +190,15 @@ func (o *Oracle) Acknowledge(machine int, w WriteID) {
 	}
 }
 
+// CheckAcknowledged checks the first view after the acknowledgement of w.
+func (o *Oracle) CheckAcknowledged(v View, w WriteID) error {
+	if v.Machine == o.acked[w] && v.Serves && !slices.Contains(v.Writes, w) {
+		return violation(AppliesWrites, "%s serves %v, without write %d", only(v.Machine),
+			v.Writes, w)
+	}
+	return nil
+}
+
 // View is what one machine returned.
 type View struct {
 	Machine int
@@ -188,6 +216,9 @@ func (o *Oracle) Observe(v View) (conflict bool, err error) {
 	guarded := o.group.excuse == "" && o.group.intact.has(v.Machine)
 	if copies := v.Members & o.cfg.staging(); guarded && copies != 0 {
 		return false, violation(CopyIsApart, "%s lists the staging machines %s", name, copies)
+	}
+	if err := o.checkHistory(v); err != nil {
+		return false, err
 	}
 	if len(disk.holds) == 0 {
 		disk.machine = v.Machine

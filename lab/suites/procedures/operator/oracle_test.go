@@ -181,3 +181,60 @@ func TestOracleStagingCopy(t *testing.T) {
 	s.expect(moved, false, "")
 	s.expectExcuse(CopyLooksLikeMove)
 }
+
+func TestOracleMixedHistories(t *testing.T) {
+	s := newStory(t, 3)
+	s.Send() // write 3 has an unknown outcome
+	s.write(a|b|c, 1, 2, 4)
+	s.expect(View{0, []WriteID{1, 2, 3, 4}, false, 0}, false, "")
+	s.expect(View{0, []WriteID{1, 4}, false, 0}, false, OneHistory)
+}
+
+func TestOracleAcknowledgedWrite(t *testing.T) {
+	s := newStory(t, 3)
+	for _, c := range []struct {
+		view View
+		want Rule
+	}{
+		{View{0, []WriteID{1, 2}, true, 0}, ""},
+		{View{0, []WriteID{1}, true, 0}, AppliesWrites},
+		{View{0, nil, false, 0}, ""},         // the read has failed
+		{View{1, []WriteID{1}, true, 0}, ""}, // it may belong to another cluster
+	} {
+		if err := s.CheckAcknowledged(c.view, 2); broken(err) != c.want {
+			t.Errorf("%+v: got %v, expected %q", c.view, err, c.want)
+		}
+	}
+}
+
+func TestOracleMachineImages(t *testing.T) {
+	for name, tc := range map[string]struct {
+		starts      []Machines
+		partitioned bool
+		want        Rule
+	}{
+		"together":               {starts: []Machines{a | b | c}, want: ElectsNewest},
+		"the newest is first":    {starts: []Machines{c, a}, want: ElectsNewest},
+		"a quorum is before it":  {starts: []Machines{a | b, c}},
+		"the newest is isolated": {starts: []Machines{c, a | b}, partitioned: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newStory(t, 3)
+			images := []*Disk{s.NewImage(0), s.NewImage(1)}
+			s.write(a|b|c, 1, 2, 3)
+			s.write(a|b|c, 1, 2, 3, 4)
+			images = append(images, s.NewImage(2))
+			s.Stop(a|b|c, false)
+			for m, image := range images {
+				s.Mount(m, image)
+			}
+			if tc.partitioned {
+				s.Partition()
+			}
+			for _, machines := range tc.starts {
+				s.Start(machines)
+			}
+			s.expect(View{0, []WriteID{1, 2}, true, a | b | c}, tc.want == "", tc.want)
+		})
+	}
+}

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +31,7 @@ type runner struct {
 	noted         [2 * maxSize]string // the last view in each machine's log
 	ids           [2 * maxSize]string // the member ID that each machine has reported last
 	served        Machines            // those whose last linearizable read succeeded
+	losesPower    Machines            // during CutPower
 	misaddressed  map[*Disk]bool      // restored with an address that is not the machine's
 }
 
@@ -93,8 +95,9 @@ func (r *runner) install(steps []Step) {
 			return s.Action == Fill && s.On.has(m)
 		}) {
 			harness.MountMemory(r.cluster.T, r.home(m), "512m")
-		} else if r.programs.world != nil &&
-			slices.ContainsFunc(steps, func(s Step) bool { return s.Action == Disturb }) {
+		} else if r.programs.world != nil && slices.ContainsFunc(steps, func(s Step) bool {
+			return s.Action == Disturb || s.Action == CutPower || s.Action == StartApart
+		}) {
 			harness.MountMemory(r.cluster.T, r.home(m), "2048m") // a mount is a machine
 		}
 		d := r.oracle.mounted[m]
@@ -118,10 +121,14 @@ func (r *runner) apply(step Step) {
 		r.grow()
 	case Start:
 		r.start(stopped)
+	case StartApart:
+		r.startApart(stopped)
 	case Stop, Kill:
 		r.stop(running, step.Action == Stop)
+	case CutPower:
+		r.cutPower(running)
 	case Snapshot:
-		r.snapshot()
+		r.snapshot(cmp.Or(step.On, r.production()))
 	case Backup:
 		r.saveBackup()
 	case Clone:
@@ -181,7 +188,11 @@ func (r *runner) applyToStopped(action Action, m int) {
 }
 
 func (r *runner) newDisk(original *Disk) *Disk {
-	d := r.oracle.NewDisk(original)
+	return r.createFiles(r.oracle.NewDisk(original), original)
+}
+
+// createFiles gives a new disk a copy of the files of original, which may be nil.
+func (r *runner) createFiles(d, original *Disk) *Disk {
 	r.paths[d], r.misaddressed[d] = r.newAside(r.paths[original]), r.misaddressed[original]
 	return d
 }
@@ -193,6 +204,7 @@ func (r *runner) mount(m int, d *Disk) *Disk {
 		r.move(previous, r.newAside(""))
 	}
 	r.move(d, r.machines[m].Dir)
+	r.syncTree(r.machines[m].Dir)
 	r.oracle.Mount(m, d)
 	return previous
 }
@@ -242,6 +254,10 @@ func (r *runner) stop(machines Machines, graceful bool) {
 	pair := r.oracle.witnessed() && r.oracle.Healthy() != 0
 	r.freeze(r.ctx, machines)
 	before := r.engagedBy(r.production()) // after a stall, which a busy machine can cause
+	for _, m := range (machines & r.losesPower).list() {
+		r.simulated(m).PowerOff()
+		r.simulated(m).PowerOn()
+	}
 	r.halt(r.ctx, machines, graceful)
 	during := !before && r.engagedBy(machines)
 	if pair && during && graceful && machines == r.production() {
@@ -312,6 +328,7 @@ func (r *runner) writeKey(m int, peers Machines) (holders Machines) {
 	r.oracle.Acknowledge(m, w)
 	var previous View
 	for _, v := range r.observe(peers) {
+		check(r.oracle.CheckAcknowledged(v.View, w))
 		if slices.Contains(v.Writes, w) {
 			check(r.oracle.CheckReplicas(previous, v.View))
 			previous, holders = v.View, holders|only(v.Machine)
@@ -363,11 +380,11 @@ func (r *runner) fillDisks(machines Machines) {
 	}
 }
 
-func (r *runner) snapshot() {
+func (r *runner) snapshot(machines Machines) {
 	r.freeze(r.ctx, r.oracle.up)
 	defer r.thaw(r.oracle.up)
-	for _, m := range r.production().list() {
-		r.snapshots[m] = r.newDisk(r.oracle.mounted[m])
+	for _, m := range machines.list() {
+		r.snapshots[m] = r.createFiles(r.oracle.NewImage(m), r.oracle.mounted[m])
 	}
 	r.shareSnapshot = r.newAside(r.share(0))
 }

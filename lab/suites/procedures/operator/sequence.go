@@ -78,15 +78,16 @@ type Action string
 
 // Actions on running machines, or on the whole cluster.
 const (
-	Write    Action = "write"    // write keys through every cluster that serves
-	Grow     Action = "grow"     // write more than the smallest automatic quota
-	Stop     Action = "stop"     // SIGTERM, at the same moment
-	Kill     Action = "kill"     // SIGKILL, at the same moment
-	Snapshot Action = "snapshot" // copy all disks and the witness, as a hypervisor does
-	Backup   Action = "backup"   // kvorum snapshot save
-	Clone    Action = "clone"    // start copies of all disks at other addresses
-	Fill     Action = "fill"     // another program almost fills the disk; needs mounts
-	Disturb  Action = "disturb"  // faults strike a healthy cluster during writes; only simulated
+	Write    Action = "write"     // write keys through every cluster that serves
+	Grow     Action = "grow"      // write more than the smallest automatic quota
+	Stop     Action = "stop"      // SIGTERM, at the same moment
+	Kill     Action = "kill"      // SIGKILL, at the same moment
+	CutPower Action = "cut-power" // Kill, with the loss of unsynced data if it is simulated
+	Snapshot Action = "snapshot"  // copy these disks, or all, and the witness, as a hypervisor does
+	Backup   Action = "backup"    // kvorum snapshot save
+	Clone    Action = "clone"     // start copies of all disks at other addresses
+	Fill     Action = "fill"      // another program almost fills the disk; needs mounts
+	Disturb  Action = "disturb"   // faults strike a healthy cluster during writes; only simulated
 
 	EmptyWitness   Action = "empty-witness"
 	RevertWitness  Action = "revert-witness"  // back to the last Snapshot
@@ -107,6 +108,9 @@ const (
 	Join    Action = "join"    // set the disk aside, and join the running cluster
 	Preload Action = "preload" // set the disk aside, and give the program initial data of its own
 
+	// StartApart is Start and Write while these machines cannot reach the others. The partition
+	// exists only if it is simulated, and heals after the writes.
+	StartApart   Action = "start-apart"
 	RestorePlain Action = "restore-plain" // Restore by etcdutl, without name and address
 	CopyWitness  Action = "copy-witness"  // these machines mount a copy of the share
 )
@@ -114,7 +118,7 @@ const (
 var actions = []Action{
 	Write, Grow, Stop, Kill, Snapshot, Backup, Clone, Fill, EmptyWitness, RevertWitness,
 	ProtectWitness, Start, Revert, Wipe, Unmount, Mount, Swap, Recover, Force, Restore, Join,
-	Preload, RestorePlain, CopyWitness, Disturb,
+	Preload, RestorePlain, CopyWitness, Disturb, CutPower, StartApart,
 }
 
 // Step applies an action to machines. Machines in the wrong state for the action are left out, so

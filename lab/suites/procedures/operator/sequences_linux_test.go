@@ -43,6 +43,8 @@ func TestSimulatedMistakes(t *testing.T) {
 				"kill b, write, kill a, recover b, start b, write, join a, write",
 			"store 3: write, write, stop abc, unmount abc, start abc, write, stop abc, " +
 				"recover c, start c, write, mount a, start a, write",
+			"store 3: snapshot a, write, snapshot b, write, snapshot c, write, cut-power abc, " +
+				"revert abc, start abc, write, kill ab, revert ab, start-apart ab, write",
 		},
 		Generate: func(seed uint64) string { return Generate(seed).String() },
 		Accepts:  func(story string) bool { return !strings.Contains(story, "+") },
@@ -94,8 +96,8 @@ func runSeed(t *testing.T, seed uint64, programs binaries) outcome {
 	}
 	t.Log(s)
 	o := run(t, s, programs)
-	if broken(o.err) == StopsCleanly {
-		t.Logf("%v; running the sequence again, because a delayed signal can cause that", o.err)
+	if rule := broken(o.err); rule == StopsCleanly || rule == ElectsNewest {
+		t.Logf("%v; running the sequence again, because a slow machine can cause that", o.err)
 		must(t, os.RemoveAll(o.logs))
 		o = run(t, s, programs)
 	}

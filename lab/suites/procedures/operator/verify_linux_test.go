@@ -54,7 +54,7 @@ func (r *runner) verify() {
 		r.require(StatusSucceeds, members, func() error { return r.status(r.ctx, members) })
 		return
 	}
-	if r.Host {
+	if r.Host || r.oracle.partitioned {
 		return
 	}
 	r.require(StatusFails, 0, func() error {
