@@ -36,6 +36,9 @@ SAFETY_PACKAGES = ./replica/core ./internal/raft/driver ./replica/raftlog ./inte
 DECISION_FILES = internal/lifecycle/decide.go $(addprefix internal/recovery/,choice.go order.go quorum.go) \
 	$(addprefix internal/feature/logical/,activate.go divergence.go merge.go removal.go retention.go step.go \
 	  succession.go survivor.go) internal/storage/datadir/pairing.go
+# The mutants of the suite sim-quick: the faults of earlier releases, and one from each area.
+SAMPLED_MUTANTS = announcement-checks-stored-log log-compacted-after-repair forgotten-vote late-sync \
+	unordered-batch lost-event unrenewed-lease unasked-apply eager-leave witness-low-mark etcd-14370
 CUTOVER_TESTS = MigrationWithFaults|LeaderLoss|Cutover|LastEtcd|LastReplacement|HoldByOne|HoldOfAMember|NativeProtocol|MinorityStays
 # The Kubernetes release for the suites with a real control plane, or "latest" for the newest one.
 KUBE_VERSION ?= 1.38.0
@@ -49,6 +52,7 @@ DEPLOY_PLATFORMS = $(if $(filter file,$(origin PLATFORMS)),linux/amd64,$(PLATFOR
 
 # The steps that several rows share.
 SYSTEM_TEST = cd lab/suites && $(GO) test -count=1
+MUTANTS = $(GO) run -C lab ./cmd/kvorum-lab mutants
 BUILD_HELM = cd kubernetes/chart && CGO_ENABLED=0 $(GO) build -o $(CURDIR)/bin/helm helm.sh/helm/v4/cmd/helm
 BUILD_ETCD = CGO_ENABLED=0 $(GO) build -C lab/harness/programs/etcd -o $(CURDIR)/bin/etcd-3.7 go.etcd.io/etcd/server/v3
 BUILD_KUBE = test -e $(KUBE) || GO="$(GO)" lab/harness/programs/build-kube.sh $(KUBE_VERSION) $(KUBE)
@@ -87,12 +91,10 @@ suite.api = cd tools && $(GO) test ./goapi && $(GO) run ./goapi ../testdata/rele
 
 ## run CI's suites for longer, and add the slowest ones
 suite.ci-full = .ci/run --full
-## run the simulator's tests with all mutants and SEEDS (2000) seeds
+## run the simulator's tests with SEEDS (2000) seeds
 suite.test-sim = KVORUM_TEST_FULL=1 $(GO) test -C lab ./sim -count=1 -timeout 0 $(ARGS) -args -sim.count=$(or $(SEEDS),2000)
 ## plant the bugs of etcd and hashicorp/raft, and time the search for each; BUGS is a regexp
-suite.sim-upstream = $(GO) test -C lab/sim -count=1 -timeout 0 -run 'TestUpstreamBugs$$/($(BUGS))' -sim.upstream=10000
-## run SEEDS (2000) simulated sequences of operators' mistakes
-suite.sim-mistakes = $(GO) run -C lab ./cmd/kvorum-lab sim --mistakes --seed $(or $(SEED),1) --count $(or $(SEEDS),2000)
+suite.sim-upstream = $(MUTANTS) run --checks=sim --from-scratch '$(or $(BUGS),^(etcd|hashicorp)-[0-9])'
 ## run SEEDS (100) drills and mistakes from SEED (1), or a STORY, on simulated machines
 define suite.sim-machines
 $(BUILD_SIM_MACHINES)
@@ -107,12 +109,9 @@ suite.sim-sweep = $(call SWEEP,)
 suite.sim-sweep-quick = $(call SWEEP,-sim.sample=8 -sim.match='^(1.0: rolling-restart|host-on-disk 1: stop)')
 ## run SEEDS (2000) seeds of the simulation of a rolling migration from etcd
 suite.sim-migration = $(GO) test ./internal/feature/migration -timeout 0 -v -run '$(CUTOVER_TESTS)' -seeds $(or $(SEEDS),2000)
-## search all executions of the Raft core, up to STEPS (1500000) steps a search; then mutants
+## search all executions of the Raft core, up to STEPS (1500000) steps a search
 suite.explore = $(GO) test -C lab ./sim/explore -count=1 -timeout 0 -v -args \
-	-explore.steps=$(or $(STEPS),1500000) -explore.mutants
-## check that the search finds the faults of earlier releases
-suite.explore-quick = $(GO) test -C lab ./sim/explore -count=1 -run 'TestMutants/(stored-log|after-repair)' -args \
-	-explore.mutants
+	-explore.steps=$(or $(STEPS),1500000)
 ## check the witness protocol exhaustively with Spin (100 CPU-seconds)
 suite.model = lab/sim/model/check.sh
 ## check the smallest model, and that each trap has a counterexample
@@ -126,13 +125,18 @@ endef
 suite.race-all = KVORUM_TEST_FULL=1 $(GO) test -race -short -timeout 120m ./...
 ## fuzz the targets that match FUZZ for FUZZTIME (20s) each, with WORKERS; SHARD=2/4 is a part
 suite.fuzz = GO="$(GO)" tools/fuzz.sh
-## inject bugs into the source and check that tests catch them
-suite.mutants = cd lab && $(GO) run ./mutants/hand -C ..
-## test Gremlins' mutants of PACKAGES, also with the tests of WITH, for BUDGET (1s) each
-suite.mutation = cd lab && $(GO) run ./mutants/mutation -C .. -budget $(or $(BUDGET),1s) -with "$(WITH)" \
+## run the CHECKS (all but robustness) of all mutants, or of those that match RUN
+suite.mutants = $(MUTANTS) run --checks=$(or $(CHECKS),test$(comma)sim$(comma)search$(comma)hammer) $(ARGS) '$(RUN)'
+## run SEEDS (60) seeds of the simulator, and a sample of the mutants
+define suite.sim-quick
+$(GO) test -C lab ./sim -count=1 -run TestSeeds -args -sim.count=$(or $(SEEDS),60)
+$(MUTANTS) run --checks=sim,search $(SAMPLED_MUTANTS)
+endef
+## test generated mutants of PACKAGES, also with the tests of WITH (a,b), for BUDGET (1s) each
+suite.mutation = $(MUTANTS) generate --budget=$(or $(BUDGET),1s) --with='$(WITH)' \
 	$(MUTATION_FLAGS) $(or $(PACKAGES),$(SAFETY_PACKAGES))
 ## test the mutants of the decisions about data against their tables of cases
-suite.mutation-decisions = cd lab && $(GO) run ./mutants/mutation -C .. -conditions -require 90 -run '\.TestDecision' \
+suite.mutation-decisions = $(MUTANTS) generate --conditions --require=90 --tests='\.TestDecision' \
 	$(MUTATION_FLAGS) $(DECISION_FILES)
 ## fill and free the disks of members, with SEEDS (100) seeds from SEED (0)
 suite.test-disks = $(GO) test ./internal/feature/backup -count=1 -timeout 0 -run TestMembersOutliveTheirDisks \
@@ -157,7 +161,7 @@ suite.test-etcd-e2e = cd lab/suites && $(GO) run ./etcd/etcdsuite
 suite.test-robustness = $(SYSTEM_TEST) -timeout 180m -v ./etcd/robustness -run TestRobustness -args \
 	-runs=$(or $(RUNS),0) -seed=$(or $(SEED),1) -previous=$(PREVIOUS)
 ## check that the robustness tests fail on builds with bugs; needs root
-suite.test-robustness-mutants = $(SYSTEM_TEST) -timeout 60m -v ./etcd/robustness -run TestMutantsFail -args -mutants
+suite.test-robustness-mutants = $(MUTANTS) run --checks=robustness --jobs=1
 ## compare MIGRATIONS (500) migrations with what etcd recovers
 suite.test-migrations = $(SYSTEM_TEST) -timeout 120m -v ./etcd/takeover -run Differential -args -seed=$(or $(SEED),1) -migrations=$(or $(MIGRATIONS),500)
 ## replace etcd one member at a time, and roll back, in every setup

@@ -1,14 +1,13 @@
-package main
+package mutants
 
 import (
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -16,7 +15,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/kvorum/kvorum/lab/mutants/generate"
 )
+
+// Generated mutants are too many to run all tests for each. Every test therefore runs once without
+// a mutant, and records which mutants it reaches. A mutant then gets the cheapest tests that reach
+// it, up to a budget of CPU time. This requires a Unix shell.
 
 const (
 	// maxMemoryKiB limits a test process, because a mutant can allocate without end.
@@ -25,9 +30,34 @@ const (
 	waitDiscount = 20
 )
 
+// GenerateOptions configures Generate.
+type GenerateOptions struct {
+	// Targets has the packages and files to mutate, relative to the repository's root.
+	Targets []string
+	// Conditions also forces conditions and omits assignments.
+	Conditions bool
+	// With has further packages whose tests run.
+	With []string
+	// Tests selects the tests, by DIRECTORY.NAME.
+	Tests *regexp.Regexp
+	// Budget is the CPU time of the tests for one mutant.
+	Budget time.Duration
+	// Jobs is the number of tests that are measured at the same time, at least 1.
+	Jobs int
+	// Logf reports progress, and the tests that are excluded.
+	Logf func(format string, args ...any)
+}
+
+// budget holds the tests for generated mutants.
+type budget struct {
+	GenerateOptions
+	w     *Workspace
+	tests []*test
+}
+
 // A test is one top-level test function.
 type test struct {
-	pkg, binary, name string // pkg is a directory, relative to the module's
+	pkg, binary, name string
 
 	baseline outcome // without a mutant
 	saved    string  // the file that holds the baseline
@@ -38,44 +68,76 @@ type test struct {
 type outcome struct {
 	Passed, TimedOut bool
 	CPU, Elapsed     time.Duration
-	Reached          []string // mutant IDs; set only for a baseline that passed
+	Reached          []string // selectors; set only for a baseline that passed
 }
 
 func (t *test) String() string { return t.pkg + "." + t.name }
 
-// buildTests builds a test binary for each package, and returns the selected tests.
-func buildTests(scratch, overlay string, pkgs []string, selected *regexp.Regexp) ([]*test, error) {
-	var tests []*test
+// cost is the test's share of the budget.
+func (t *test) cost() time.Duration { return max(t.baseline.CPU, t.baseline.Elapsed/waitDiscount) }
+
+// Generate returns a workspace with generated mutants, and measures the tests for them.
+func Generate(ctx context.Context, o GenerateOptions) (*Workspace, error) {
+	root, err := findRoot()
+	if err != nil {
+		return nil, err
+	}
+	set, err := generate.Mutants(root, o.Targets, o.Conditions, Variable)
+	if err != nil {
+		return nil, err
+	}
+	var all []Mutant
+	for i, name := range set.Names {
+		all = append(all,
+			Mutant{Name: name, Checks: []Check{{Kind: budgeted}}, selector: strconv.Itoa(i + 1)})
+	}
+	w, err := newWorkspace(root, all, set.Sources)
+	if err != nil {
+		return nil, err
+	}
+	w.budget = &budget{GenerateOptions: o, w: w}
+	if err := w.budget.prepare(ctx, slices.Concat(set.Packages, o.With)); err != nil {
+		return nil, errors.Join(err, w.Close())
+	}
+	return w, nil
+}
+
+// prepare builds the tests of the packages, and measures the selected ones.
+func (b *budget) prepare(ctx context.Context, pkgs []string) error {
+	var tasks []func(context.Context) error
 	for _, pkg := range pkgs {
 		pkg = filepath.Clean(pkg)
-		if slices.ContainsFunc(tests, func(t *test) bool { return t.pkg == pkg }) {
+		if slices.ContainsFunc(b.tests, func(t *test) bool { return t.pkg == pkg }) {
 			continue
 		}
-		log.Printf("building the tests of %s", pkg)
-		dir, binary := filepath.Join(*root, pkg), filepath.Join(scratch, pkg+".test")
-		_, err := output(dir, "go", "test", "-c", "-vet=off", "-ldflags=-s",
-			"-overlay="+overlay, "-o", binary)
+		b.Logf("building the tests of %s", pkg)
+		binary, err := b.w.binary(ctx, target{pkg: pkg, isTest: true})
 		if err != nil {
-			return nil, err
+			return err
 		}
-		names, err := output(dir, binary, "-test.list=^(Test|Fuzz|Example)")
 		content, readErr := os.ReadFile(binary)
-		if err = errors.Join(err, readErr); err != nil {
-			return nil, err
+		names, state, err := b.w.execute(ctx, pkg, Variable+"=", binary,
+			"-test.list=^(Test|Fuzz|Example)")
+		if err = errors.Join(readErr, err); err != nil || !state.Success() {
+			return errors.Join(fmt.Errorf("failed to list the tests of %s: %s", pkg, names), err)
 		}
-		baselines := filepath.Join(scratch, fmt.Sprintf("%x-%v", sha256.Sum256(content), *budget))
-		for _, name := range strings.Fields(names) {
+		// Baselines are kept between runs, for as long as the binary stays the same.
+		baselines := filepath.Join(b.w.root, "bin", "mutants",
+			fmt.Sprintf("%x-%v", sha256.Sum256(content), b.Budget))
+		for name := range strings.FieldsSeq(string(names)) {
 			t := &test{pkg: pkg, binary: binary, name: name, saved: filepath.Join(baselines, name)}
-			if selected.MatchString(t.String()) {
-				tests = append(tests, t)
+			if b.Tests.MatchString(t.String()) {
+				b.tests = append(b.tests, t)
+				tasks = append(tasks, func(ctx context.Context) error { return b.measure(ctx, t) })
 			}
 		}
 	}
-	return tests, nil
+	b.Logf("measuring %d tests without a mutant", len(tasks))
+	return inParallel(ctx, b.Jobs, tasks)
 }
 
-// measure runs the test without a mutant, unless an earlier run has saved the baseline.
-func (t *test) measure() (err error) {
+// measure runs a test without a mutant, unless an earlier run has saved the baseline.
+func (b *budget) measure(ctx context.Context, t *test) (err error) {
 	if text, err := os.ReadFile(t.saved); err == nil {
 		return json.Unmarshal(text, &t.baseline)
 	}
@@ -83,7 +145,8 @@ func (t *test) measure() (err error) {
 	if err := writeFile(path, nil); err != nil {
 		return err
 	}
-	t.baseline, err = t.run(*budget, *budget*waitDiscount, "MUTANTS_REACHED="+path)
+	t.baseline, err = b.run(ctx, t, b.Budget, b.Budget*waitDiscount,
+		generate.ReachedVariable+"="+path)
 	text, readErr := os.ReadFile(path)
 	if err = errors.Join(err, readErr); err != nil {
 		return err
@@ -91,85 +154,83 @@ func (t *test) measure() (err error) {
 	if t.baseline.Passed {
 		t.baseline.Reached = strings.Fields(string(text))
 	} else {
-		log.Printf("excluded %s: it exceeds the budget or fails without a mutant", t)
+		b.Logf("excluded %s: it exceeds the budget or fails without a mutant", t)
 	}
 	text, err = json.Marshal(t.baseline)
 	return errors.Join(err, writeFile(t.saved, text))
 }
 
-// cost is the test's share of the budget.
-func (t *test) cost() time.Duration { return max(t.baseline.CPU, t.baseline.Elapsed/waitDiscount) }
-
 // try tests a mutant with the cheapest tests that reach it, up to the budget.
-func (m *mutant) try(all []*test) (result, detail string, err error) {
-	if !m.compiled {
-		return skipped, "", nil
-	}
-	id := strconv.Itoa(m.id)
-	tests := slices.DeleteFunc(slices.Clone(all), func(t *test) bool {
-		return !slices.Contains(t.baseline.Reached, id)
+func (b *budget) try(ctx context.Context, m Mutant, r *Result) error {
+	tests := slices.DeleteFunc(slices.Clone(b.tests), func(t *test) bool {
+		return !slices.Contains(t.baseline.Reached, m.selector)
 	})
 	if len(tests) == 0 {
-		return unreached, "", nil
+		r.Status = Unreached
+		return nil
 	}
 	slices.SortFunc(tests, func(a, b *test) int { return cmp.Compare(a.cost(), b.cost()) })
 	n, spent := 1, tests[0].cost()
-	for ; n < len(tests) && spent+tests[n].cost() <= *budget; n++ {
+	for ; n < len(tests) && spent+tests[n].cost() <= b.Budget; n++ {
 		spent += tests[n].cost()
 	}
-	// Tests that have killed other mutants run first.
+	// Tests that have caught other mutants run first.
 	slices.SortStableFunc(tests[:n], func(a, b *test) int {
 		return cmp.Compare(a.cost()/time.Duration(1+a.kills.Load()),
 			b.cost()/time.Duration(1+b.kills.Load()))
 	})
 	for _, t := range tests[:n] {
-		if result, err := t.runMutant(m); err != nil || result != survived {
+		if err := b.runMutant(ctx, t, m, r); err != nil || r.Status == Caught {
 			t.kills.Add(1)
-			return result, t.String(), err
+			return err
 		}
 	}
-	return survived, fmt.Sprintf("%d of %d tests", n, len(tests)), nil
+	r.Status, r.Detail = Survived, fmt.Sprintf("%d of %d tests", n, len(tests))
+	return nil
 }
 
-// runMutant runs the test with a mutant. A timeout counts only if the machine is fast enough to run
-// the test without the mutant in a quarter of that time. Otherwise the timeout is doubled.
-func (t *test) runMutant(m *mutant) (result string, err error) {
+// runMutant runs a test with a mutant, and updates r if the test catches it. A timeout counts only
+// if the machine is fast enough to run the test without the mutant in a quarter of that time.
+// Otherwise the timeout is doubled.
+func (b *budget) runMutant(ctx context.Context, t *test, m Mutant, r *Result) error {
 	cpu := time.Second + 4*t.baseline.CPU
 	for timeout := 2*time.Second + 5*t.baseline.Elapsed; ; timeout *= 2 {
-		switch o, err := t.run(cpu, timeout, fmt.Sprint("MUTANT=", m.id)); {
+		o, err := b.run(ctx, t, cpu, timeout, Variable+"="+m.selector)
+		switch r.CPU += o.CPU; {
 		case err != nil || o.Passed:
-			return survived, err
-		case !o.TimedOut:
-			return killed, nil
+			return err
+		case !o.TimedOut: // the test has failed, or exceeded its CPU time or memory
+			r.Status, r.Detail = Caught, t.String()
+			return nil
 		}
-		switch o, err := t.run(cpu, timeout, "MUTANT=0"); {
-		case err != nil || o.Passed && o.Elapsed < timeout/4:
-			return hung, err
+		switch o, err := b.run(ctx, t, cpu, timeout, Variable+"="); {
+		case err != nil:
+			return err
 		case !o.Passed:
-			log.Printf("ignored %s for one mutant: it also failed without the mutant", t)
-			return survived, nil
+			b.Logf("ignored %s for one mutant: it also failed without the mutant", t)
+			return nil
+		case o.Elapsed < timeout/4:
+			r.Status, r.Detail = Caught, t.String()+" (timeout)"
+			return nil
 		}
 	}
 }
 
-// run runs the test in a new process, with limits and an additional environment variable.
-func (t *test) run(cpu, timeout time.Duration, variable string) (outcome, error) {
-	temp, err := os.MkdirTemp("", "mutant")
-	if err != nil {
-		return outcome{}, err
-	}
-	defer os.RemoveAll(temp)
+// run runs a test in a new process, with limits and an additional environment variable.
+func (b *budget) run(
+	ctx context.Context, t *test, cpu, timeout time.Duration, variable string,
+) (outcome, error) {
 	limits := fmt.Sprintf(`ulimit -t %d && ulimit -d %d && exec "$@"`,
 		(cpu+time.Second-1)/time.Second, maxMemoryKiB)
-	cmd := exec.Command("sh", "-c", limits, "sh", t.binary, "-test.short", "-test.failfast",
-		"-test.run=^"+t.name+"$", "-test.timeout="+timeout.String())
-	cmd.Dir = filepath.Join(*root, t.pkg)
-	cmd.Env = append(os.Environ(), "TMPDIR="+temp, variable)
 	start := time.Now()
-	if err := cmd.Run(); cmd.ProcessState == nil {
+	_, state, err := b.w.execute(ctx, t.pkg, variable, "sh", "-c", limits, "sh", t.binary,
+		"-test.short", "-test.failfast", onlyTests(t.name), "-test.timeout="+timeout.String())
+	if err = cmp.Or(err, ctx.Err()); err != nil { // an interrupted test has shown nothing
 		return outcome{}, err
 	}
-	state, elapsed := cmd.ProcessState, time.Since(start)
-	return outcome{Passed: state.Success(), TimedOut: state.Exited() && elapsed >= timeout,
-		CPU: state.UserTime() + state.SystemTime(), Elapsed: elapsed}, nil
+	elapsed := time.Since(start)
+	return outcome{
+		Passed: state.Success(), TimedOut: state.Exited() && elapsed >= timeout,
+		CPU: cpuTime(state), Elapsed: elapsed,
+	}, nil
 }

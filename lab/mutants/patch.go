@@ -1,79 +1,59 @@
-package sourcepatch
+package mutants
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
+	"path"
 	"path/filepath"
 	"strings"
-	"testing"
 )
 
-// Variable is the environment variable that selects a mutant in a patched binary.
+// Variable is the environment variable that selects a mutant in a patched program.
 const Variable = "KVORUM_TEST_MUTANT"
 
-// Patch replaces Old, which must occur once in File, with New. File is relative to the module's
-// root. In New, BUG stands for a condition that is true only while Mutant is selected. Otherwise,
-// New must behave like Old.
-type Patch struct{ Mutant, File, Old, New string }
+// selectorFile is the file that each patched package gains. The linker can set builtInMutant, for a
+// program whose environment belongs to someone else.
+const (
+	selectorFile   = "selectedmutant.go"
+	selectorSource = `package %s
+import ("cmp"; "os")
+var builtInMutant string
+var selectedMutant = cmp.Or(builtInMutant, os.Getenv(%q))
+`
+)
 
-// Apply returns the files that the patches change or add, by absolute path. It fails the test if a
-// patch no longer matches the source. root is the module's root.
-func Apply(t *testing.T, root string, patches []Patch) map[string]string {
-	t.Helper()
-	root, err := filepath.Abs(root)
-	check(t, err)
-	sources := map[string]string{}
-	for _, p := range patches {
-		file := filepath.Join(root, filepath.FromSlash(p.File))
-		if sources[file] == "" {
-			text, err := os.ReadFile(file)
-			check(t, err)
-			sources[file] = string(text)
-		}
-		if n := strings.Count(sources[file], p.Old); n != 1 {
-			t.Errorf("%s: %s contains %q %d times, want once: update the patch to match the code",
-				p.Mutant, p.File, p.Old, n)
-			continue
-		}
-		guarded := strings.ReplaceAll(p.New, "BUG", fmt.Sprintf("(selectedMutant == %q)", p.Mutant))
-		sources[file] = strings.Replace(sources[file], p.Old, guarded, 1)
-		pkg := filepath.Dir(file)
-		sources[filepath.Join(pkg, "selectedmutant.go")] = fmt.Sprintf(
-			"package %s; import \"os\"; var selectedMutant = os.Getenv(%q)",
-			filepath.Base(pkg), Variable)
-	}
-	if t.Failed() {
-		t.FailNow()
-	}
-	return sources
+// patch replaces the lines old with the lines new. Both can begin and end within a line of file,
+// which is relative to the repository's root.
+type patch struct {
+	file     string
+	old, new []string
 }
 
-// Build builds the test binary of the current package with all patches, and returns its path.
-func Build(t *testing.T, root string, patches []Patch) string {
-	t.Helper()
-	dir := t.TempDir()
-	replace := map[string]string{}
-	for file, text := range Apply(t, root, patches) {
-		replace[file] = filepath.Join(dir, fmt.Sprintf("%d.go", len(replace)))
-		check(t, os.WriteFile(replace[file], []byte(text), 0o600))
+// applyPatches returns the files that the mutants change or add, by their path relative to root.
+func applyPatches(root string, all []Mutant) (sources map[string]string, err error) {
+	sources = map[string]string{}
+	for _, m := range all {
+		for _, p := range m.patches {
+			if sources[p.file] == "" {
+				text, err := os.ReadFile(filepath.Join(root, p.file))
+				if err != nil {
+					return nil, fmt.Errorf("mutant %s: %w", m.Name, err)
+				}
+				sources[p.file] = string(text)
+			}
+			old := strings.Join(p.old, "\n")
+			if n := strings.Count(sources[p.file], old); n != 1 {
+				return nil, fmt.Errorf("mutant %s: %s contains %q %d times instead of once: "+
+					"update the patch in lab/mutants/patches to match the code",
+					m.Name, p.file, old, n)
+			}
+			condition := fmt.Sprintf("(selectedMutant == %q)", m.selector)
+			guarded := strings.ReplaceAll(strings.Join(p.new, "\n"), "BUG", condition)
+			sources[p.file] = strings.Replace(sources[p.file], old, guarded, 1)
+			pkg := path.Dir(p.file)
+			selector := fmt.Sprintf(selectorSource, path.Base(pkg), Variable)
+			sources[path.Join(pkg, selectorFile)] = selector
+		}
 	}
-	list, err := json.Marshal(map[string]any{"Replace": replace})
-	check(t, err)
-	overlay, binary := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "mutants.test")
-	check(t, os.WriteFile(overlay, list, 0o600))
-	out, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-ldflags=-s -w",
-		"-overlay", overlay, "-o", binary, ".").CombinedOutput()
-	if err != nil {
-		t.Fatalf("build: %v\n%s", err, out)
-	}
-	return binary
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
+	return sources, nil
 }

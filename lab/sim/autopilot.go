@@ -76,9 +76,6 @@ func (p pilot) replace(m *member, s *store.Store) {
 		Table: s.MemberTable(), State: s.Autopilot(), Interval: replaceInterval,
 		Now: time.Unix(0, int64(w.now)),
 	}
-	if mu := w.mutant; mu != nil && mu.forgetReplacement {
-		c.State.Last = store.Replacement{}
-	}
 	old := pick(w.rng, c.Table.Rows...)
 	isReplacement := func(row store.Member) bool { return row.Replaces == old.ID }
 	if !w.members[old.ID-1].wiped || slices.ContainsFunc(c.Table.Rows, isReplacement) {
@@ -160,12 +157,4 @@ func (p pilot) compact(m *member, s *store.Store) {
 		op:      history.Operation{Kind: statemachine.KindAuth, Node: m.id.String()},
 		command: statemachine.Encode(req), done: func(history.Operation) {},
 	}, writeTimeout)
-}
-
-// tuneForAutopilot wipes members often, and leaves membership changes mostly to autopilot.
-func tuneForAutopilot(p *profile) {
-	p.realStore, p.tenants, p.autopilot, p.lossAt = true, true, true, 0
-	p.operators, p.changeMean = 1, 5*time.Second
-	p.changeWeights = [numChanges]int{changeRewrite: 1}
-	p.faults, p.faultEvery = []fault{faultCrash, faultWipe, faultWipe, faultCampaign}, time.Second
 }

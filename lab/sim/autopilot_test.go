@@ -2,11 +2,10 @@ package sim
 
 import "testing"
 
-// TestAutopilotSeeds runs the profile in which autopilot makes most membership changes.
+// TestAutopilotSeeds runs the scenario in which autopilot makes most membership changes.
 func TestAutopilotSeeds(t *testing.T) {
 	o := Options{
-		Seed: *firstSeed, Count: max(*seedCount/100, 3), Mutant: "forgotten-replacement",
-		control: true, KeepGoing: true,
+		Seed: *firstSeed, Count: max(*seedCount/100, 3), Scenario: "autopilot", KeepGoing: true,
 	}
 	r := mustRun(t, o)
 	wantClean(t, o, r)

@@ -153,11 +153,6 @@ func (q *changes) collect(m *member) {
 	}
 	c := q.inflight
 	q.inflight = nil
-	if mu := m.w.mutant; mu != nil && mu.anyConfig && errors.Is(err, group.ErrConfigChanged) {
-		c.If = 0 // retry unconditionally
-		q.propose(m, c)
-		return
-	}
 	m.driver.EndChange()
 	switch {
 	case err == nil:

@@ -94,9 +94,6 @@ const (
 	AloneCutShort
 	BurstWrites
 	Alarms
-	// Only runs of mistakes reach these two.
-	Mistakes
-	Conflicts
 	BatchesPipelined
 	BatchesOutOfOrder
 	EarlyCommits
@@ -217,8 +214,6 @@ var counterKeys = [counters]string{
 	AloneCutShort:             "beginnings alone cut short by a crash",
 	BurstWrites:               "writes of many clients at once",
 	Alarms:                    "looks of a loop at what had to wait",
-	Mistakes:                  "mistakes with disks",
-	Conflicts:                 "runs that ended with a history conflict",
 	BatchesPipelined:          "pipelined batches",
 	BatchesOutOfOrder:         "local batches committed ahead of their predecessor",
 	EarlyCommits:              "entries committed by a follower before the leader",

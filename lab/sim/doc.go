@@ -31,9 +31,8 @@
 //
 // # Mutants
 //
-// A mutant is a deliberate bug at a boundary of the production code. A test checks that the
-// simulator catches each mutant, and that the same seeds pass without it. The tests also patch bugs
-// into the source, among them analogues of the bugs that etcd and hashicorp/raft have had.
+// Package mutants patches deliberate bugs into the product and into the parts of a member that the
+// simulator implements itself. It checks that a seed catches each, and passes without it.
 //
 // # Limitations
 //

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/kvorum/kvorum/internal/hammer/history"
 	"github.com/kvorum/kvorum/internal/testutil/simdisk"
 	"github.com/kvorum/kvorum/replica/core"
@@ -109,15 +107,11 @@ func (m *member) peerDown(id group.MemberID) {
 	}
 	m.w.trace.note("down", uint64(m.id), uint64(id), uint64(m.w.now))
 	m.w.log.Debug("peer down", "member", m.id, "peer", id)
-	if mu := m.w.mutant; mu != nil && mu.peerDown != nil {
-		mu.peerDown(m, id)
-		return
-	}
 	m.driver.PeerDown(id)
 }
 
 func (m *member) peerUp(id group.MemberID) {
-	if mu := m.w.mutant; m.up && (mu == nil || !mu.staysDown) {
+	if m.up {
 		m.driver.PeerUp(id)
 	}
 }
@@ -246,13 +240,6 @@ func (w *world) isQuorum(members []*member) bool {
 	return w.invariants.configs.now().IsQuorum(ids...)
 }
 
-// discardsEarly reports whether the early-prevote-lost mutant drops msg.
-func (m *member) discardsEarly(msg *raftpb.Message) bool {
-	mu := m.w.mutant
-	return mu != nil && mu.losesEarlyPreVote && msg.GetType() == raftpb.MsgPreVote &&
-		m.driver.Leadership().Role == core.Follower && m.leader() != 0
-}
-
 // checkLeaderIsRecent fails the run if a learner reports a leader that has long been silent.
 func (m *member) checkLeaderIsRecent() {
 	if m.staleTicks++; m.role != core.Learner || m.leader() == 0 || m.receiving ||
@@ -261,33 +248,5 @@ func (m *member) checkLeaderIsRecent() {
 	}
 	if m.staleTicks > 3*electionTicks {
 		m.w.fail("learner %s still reports the silent leader %s", m.id, m.leader())
-	}
-}
-
-// The following functions implement mutants. Each replaces the delivery of a PeerDown report.
-
-// campaignAtOnce starts a plain pre-vote, without choosing one candidate.
-func campaignAtOnce(m *member, id group.MemberID) {
-	if id == m.leader() {
-		m.step(core.Campaign{})
-	}
-}
-
-// forceElection starts an election as in a leadership transfer, which has no pre-vote.
-func forceElection(m *member, id group.MemberID) {
-	if now := m.driver.Leadership(); id == now.Leader && now.Role == core.Follower {
-		order := &raftpb.Message{
-			Type: raftpb.MsgTimeoutNow.Enum(), From: new(uint64(id)), To: new(uint64(m.id)),
-			Term: new(uint64(now.Term)),
-		}
-		m.driver.History().Stamp(id, order)
-		m.driver.Receive(id, []*raftpb.Message{order})
-	}
-}
-
-// reportLeaderOnly hides that the other followers are down as well.
-func reportLeaderOnly(m *member, id group.MemberID) {
-	if l := m.w.leaderNow(); l == nil || l.id == id {
-		m.driver.PeerDown(id)
 	}
 }

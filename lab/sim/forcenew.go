@@ -48,8 +48,6 @@ func (w *world) loseAllButOne() {
 	left.after(drawMean(w.rng, repairMean), func() {
 		if w.rng.IntN(2) == 0 {
 			left.arm(w.rng.IntN(30), simdisk.DrawLoss(w.rng))
-		} else {
-			left.installMutantHook()
 		}
 		left.start()
 	})

@@ -111,15 +111,7 @@ func (k *leaseKeeper) tick() {
 	}
 	if k.term == 0 {
 		k.term = s.Term
-		k.expirer.Start(k.Now(), uint64(s.Term), electionTicks*tickInterval, func() []lease.Lease {
-			list := m.leases.Leases()
-			if mu := m.w.mutant; mu != nil && mu.eagerExpiry {
-				for i := range list {
-					list[i].Remaining = 1
-				}
-			}
-			return list
-		})
+		k.expirer.Start(k.Now(), uint64(s.Term), electionTicks*tickInterval, m.leases.Leases)
 	}
 	if k.busy {
 		return
@@ -141,16 +133,9 @@ func (k *leaseKeeper) endTerm(now core.Status) {
 	}
 	for _, to := range w.active {
 		to.after(drawMean(w.rng, time.Second), func() {
-			received := h
-			if w.mutant != nil && w.mutant.inheritEarly {
-				received.Leases = slices.Clone(h.Leases)
-				for i := range received.Leases {
-					received.Leases[i].Left = 0
-				}
-			}
 			if to.up && to.leases != nil {
 				// A member that is not the leader rejects the deadlines.
-				_ = to.keeper.expirer.Inherit(to.keeper.Now(), received, electionTimeout)
+				_ = to.keeper.expirer.Inherit(to.keeper.Now(), h, electionTimeout)
 			}
 		})
 	}
@@ -205,11 +190,7 @@ type confirmation struct {
 // keepAlive renews a lease at the leader, as lessor.Lessor.KeepAlive does: first with only a read
 // index, and then with one that has been applied. It calls done exactly once.
 func (k *leaseKeeper) keepAlive(id lease.ID, applied bool, done func(kept, gone bool)) {
-	m, mu := k.m, k.m.w.mutant
-	if l, ok := k.LookUpLease(id); ok && mu != nil && mu.unrenewed {
-		done(l.TTL > 0, false)
-		return
-	}
+	m := k.m
 	renewal, c := k.tracker.BeginRenewal(id), &confirmation{}
 	begin := m.driver.BeginReadIndex
 	if applied {
@@ -222,9 +203,6 @@ func (k *leaseKeeper) keepAlive(id lease.ID, applied bool, done func(kept, gone 
 	c.end = func() {
 		c.end = nil
 		index, err := c.reading.Result()
-		if mu != nil && mu.ignoreUnapplied {
-			index = 0
-		}
 		if err != nil {
 			done(false, false)
 		} else if ttl, ok := k.tracker.EndRenewal(renewal, index); ok || applied {

@@ -125,7 +125,6 @@ func (m *member) start() {
 		m.w.counts[CrashesInTask]++
 		if m.forceNew {
 			m.w.counts[AloneCutShort]++
-			m.forceNew = m.w.mutant == nil || !m.w.mutant.forgetAlone
 		}
 		m.restartLater()
 		return
@@ -173,9 +172,6 @@ func (m *member) open() error {
 	m.table, _ = m.state.(memberTable)
 	m.openHub()
 	m.attachAuthModel()
-	if mu := m.w.mutant; mu != nil && mu.machine != nil {
-		m.state = mu.machine(m, m.state)
-	}
 	if err := m.openLog(); err != nil {
 		return err
 	}
@@ -183,10 +179,11 @@ func (m *member) open() error {
 	m.served.starting(m)
 	before := m.state.Position().Index
 	cfg := driver.Config{
-		ID: m.id, Log: memberLog{m.wrappedLog(), m.log, m}, StateMachine: observedState{m.state, m},
-		Env: environment{m}, Observer: observer{m}, ObserveAppend: m.keeper.tracker.Appended,
-		Witness: witnessEnvironment{m}, WitnessRecord: m.witnessRecord,
-		SaveHistory: m.saveHistory, SavedHistory: readHistory(m.disk),
+		ID: m.id, Log: memberLog{observedLog{m.log, m}, m.log, m},
+		StateMachine: observedState{m.state, m}, Env: environment{m}, Observer: observer{m},
+		ObserveAppend: m.keeper.tracker.Appended, Witness: witnessEnvironment{m},
+		WitnessRecord: m.witnessRecord,
+		SaveHistory:   m.saveHistory, SavedHistory: readHistory(m.disk),
 		ElectionTicks: electionTicks, HeartbeatTicks: heartbeatTicks, StallTicks: stallTicks,
 		Limits: m.w.profile.limits(), Logger: m.w.log, Now: m.time, Pipelining: m.pipelining,
 	}
@@ -238,14 +235,6 @@ func (m *member) openLog() error {
 	}
 	m.log, err = raftlog.Create(opts, raftlog.Snapshot{Index: pos.Index, Term: pos.Term})
 	return err
-}
-
-func (m *member) wrappedLog() core.Log {
-	log := observedLog{Log: m.log, m: m}
-	if mu := m.w.mutant; mu != nil && mu.log != nil {
-		return mu.log(m, log)
-	}
-	return log
 }
 
 // noteReached updates m.reached after each change of the log. It reads the log itself, because the

@@ -67,9 +67,6 @@ func (m *member) crashed(next *simdisk.FS) {
 	next.SetHook(nil)
 	next.SetLimit(0)
 	m.disk, m.captured = next, nil
-	if mu := m.w.mutant; mu != nil && mu.crashed != nil {
-		mu.crashed(m)
-	}
 }
 
 // crashIfCaptured performs a crash that was triggered during a task.
@@ -113,14 +110,6 @@ func (m *member) maybeArm(oneIn int) {
 func (m *member) disarm() {
 	m.disk.SetHook(nil)
 	m.disk.SetLimit(0)
-	m.installMutantHook()
-}
-
-// installMutantHook installs the mutant's disk hook, if there is one.
-func (m *member) installMutantHook() {
-	if mu := m.w.mutant; mu != nil && mu.hook != nil {
-		m.disk.SetHook(mu.hook)
-	}
 }
 
 // stopCleanly shuts the member down gracefully, which seals the log and flushes the state machine,
@@ -141,7 +130,7 @@ func (m *member) stopCleanly() {
 	}
 	m.halt()
 	m.crashed(m.disk.Crash(w.rng, simdisk.DrawLoss(w.rng)))
-	if err == nil && w.mutant == nil {
+	if err == nil && w.profile.flipsBits {
 		m.tryCorruption(content)
 	}
 	m.restartLater()
@@ -152,8 +141,6 @@ func (m *member) restartLater() {
 	m.after(drawMean(m.w.rng, 1500*time.Millisecond), func() {
 		if !m.w.healing && m.w.rng.IntN(4) == 0 {
 			m.arm(m.w.rng.IntN(20), simdisk.DrawLoss(m.w.rng))
-		} else {
-			m.installMutantHook()
 		}
 		m.start()
 	})

@@ -141,11 +141,6 @@ func (m observer) Stepped(now core.Status, fx *core.Effects) {
 	for _, a := range fx.Applies {
 		w.invariants.committed(m.member, a.Entries())
 	}
-	if mu := w.mutant; mu != nil && mu.readUnapplied {
-		for i := range fx.Reads {
-			fx.Reads[i].Index = 0
-		}
-	}
 }
 
 // Applied implements driver.Observer.
@@ -155,9 +150,6 @@ func (m observer) Applied(out core.Outcome) {
 		m.w.counts[BatchesOutOfOrder]++
 	}
 	m.w.invariants.applied(m.member)
-	if mu := m.w.mutant; mu != nil && mu.eagerLeave && m.driver.Position().Removed(m.id) {
-		m.after(drawTime(m.w.rng, 0, 200*time.Millisecond), m.leave)
-	}
 }
 
 // environment implements driver.Environment on the simulated network.
@@ -176,12 +168,6 @@ func (m environment) Send(to group.MemberID, messages []*raftpb.Message) {
 		}
 		if msg.GetType() == core.MsgDurable {
 			m.w.invariants.reportsDurable(m.member, msg)
-		}
-		if mu := m.w.mutant; mu != nil && mu.send != nil {
-			for _, forged := range mu.send(m.member, msg) {
-				m.w.net.send(m.id, forged)
-			}
-			continue
 		}
 		m.w.net.send(m.id, msg)
 	}

@@ -90,9 +90,6 @@ func (m *member) wipe() {
 	m.captured = nil
 	m.served = served{}
 	m.joins, m.hasState, m.lost, m.wiped, m.reached = true, false, true, true, 0
-	if mu := w.mutant; mu != nil && mu.rebootstrap && slices.Contains(w.initial, m.id) {
-		m.joins = false
-	}
 	m.restartLater()
 }
 
@@ -494,14 +491,6 @@ func (s observedState) ApplyQuick(entries []group.Entry, pos group.Position) (bo
 		return false, nil
 	}
 	return true, s.Apply(entries, pos)
-}
-
-// DurableIndex implements group.StateMachine.
-func (s observedState) DurableIndex() group.Index {
-	if mu := s.m.w.mutant; mu != nil && mu.truncateAll {
-		return s.Position().Index
-	}
-	return s.StateMachine.DurableIndex()
 }
 
 // isWipedError reports whether a member was rejected because it has lost data that the group

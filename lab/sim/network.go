@@ -159,29 +159,8 @@ func (n *network) deliver(from, to group.MemberID, m *raftpb.Message) {
 		if t := m.GetType(); t == raftpb.MsgApp || t == raftpb.MsgHeartbeat || t == raftpb.MsgSnap {
 			target.heard = target.ticks
 		}
-		if mu := w.mutant; mu != nil && mu.unconfirmed && target.answerUnconfirmed(m) {
-			return
-		}
-		if !target.discardsEarly(m) {
-			target.driver.Receive(from, []*raftpb.Message{m})
-		}
+		target.driver.Receive(from, []*raftpb.Message{m})
 	})
-}
-
-// answerUnconfirmed serves a read index request without confirming leadership. It implements the
-// unconfirmed-read mutant.
-func (m *member) answerUnconfirmed(req *raftpb.Message) bool {
-	now := m.driver.Leadership()
-	if req.GetType() != raftpb.MsgReadIndex || now.Role != core.Leader ||
-		!now.CommittedInTerm {
-		return false
-	}
-	m.w.net.send(m.id, &raftpb.Message{
-		Type: raftpb.MsgReadIndexResp.Enum(), From: req.To, To: req.From,
-		Term: new(uint64(now.Term)), Index: new(uint64(now.Committed)),
-		Entries: req.GetEntries(),
-	})
-	return true
 }
 
 // carry delivers an event that is not a Raft message to another member, subject to the same loss

@@ -157,7 +157,7 @@ func (w *world) fill(c *change, m *member, at group.Position) bool {
 	case changeDemote:
 		c.Learn = voters[:1]
 	case changeReuse:
-		// Only the real store rejects the ID, and a mutant's profile may have replaced that store.
+		// Only the real store rejects the ID, and a scenario may have replaced that store.
 		if gone := w.invariants.configs.gone(); len(gone) > 0 && w.profile.realStore {
 			c.Learn = []group.MemberID{pick(w.rng, gone...)}
 		}
@@ -219,7 +219,6 @@ func (w *world) spares(n int) (ids []group.MemberID) {
 		ids = append(ids, m.id)
 		w.after(drawMean(w.rng, time.Second), func() {
 			if !m.up && m.incarnation == 0 {
-				m.installMutantHook()
 				m.start()
 			}
 		})
@@ -249,9 +248,6 @@ func (w *world) pending() []*change {
 func (m *member) checkChange(c *change) error {
 	if m.driver.Position().Config.IsJoint() {
 		return group.ErrReconfiguring
-	}
-	if mu := m.w.mutant; mu != nil && mu.anyLearner {
-		return nil
 	}
 	for _, id := range c.Add {
 		if !core.CaughtUp(m.progress(), m.id, id) {

@@ -7,13 +7,12 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 )
 
-// This file has the invariants and mutants of pipelined batches, early commit and concurrent reads.
+// This file has the invariants of pipelined batches, early commit and concurrent reads.
 
 // drawPipelining draws the entry that enables pipelining: the first in half of the runs, none in an
 // eighth, and otherwise one that is applied during the faults.
@@ -29,9 +28,6 @@ func drawPipelining(rng *rand.Rand, p *profile) {
 // pipelining implements driver.Config.Pipelining. Like a replicated feature level, it changes on
 // each member when that member applies a certain entry, and a crash can undo the change.
 func (m *member) pipelining() bool {
-	if mu := m.w.mutant; mu != nil && mu.ignoreLevel {
-		return true
-	}
 	return m.driver.Position().Index >= m.w.profile.pipelineFrom
 }
 
@@ -178,73 +174,4 @@ func (l *invariants) checkReadIndex(m *member, r *request, index group.Index) {
 		m.w.fail("member %s serves a read at index %d, but entry %d was committed before the "+
 			"read began", m.id, index, r.committed)
 	}
-}
-
-// tuneForPipelining keeps three members busy, with disks that are slow compared to the network.
-func tuneForPipelining(p *profile) {
-	p.members, p.clockPercent, p.farDelays = 3, []int{100, 100, 100}, nil
-	p.realStore, p.watchers, p.holders, p.users = false, 0, 0, false
-	p.pipelineFrom, p.clients, p.thinkMean = 0, 8, 40*time.Millisecond
-	p.delayMax, p.syncMax = 10*time.Millisecond, 20*time.Millisecond
-}
-
-// unorderedBatch clears the mark of a forwarded pipelined batch.
-func unorderedBatch(_ *member, msg *raftpb.Message) []*raftpb.Message {
-	if msg.GetType() != raftpb.MsgProp || msg.GetEntries()[0].GetType() != raftpb.EntryNormal {
-		return []*raftpb.Message{msg}
-	}
-	msg = proto.CloneOf(msg)
-	for _, e := range msg.GetEntries() {
-		b, _ := group.DecodeBatch(e.GetData())
-		b.Pipelined = false
-		e.Data = b.Encode()
-	}
-	return []*raftpb.Message{msg}
-}
-
-// durableMessage returns a core.MsgDurable with the sender, recipient and term of msg.
-func durableMessage(msg *raftpb.Message, index uint64) *raftpb.Message {
-	return &raftpb.Message{
-		Type: core.MsgDurable.Enum(), From: msg.From, To: msg.To, Term: msg.Term, Index: new(index),
-	}
-}
-
-// unsyncedReport reports the leader's entries as durable as soon as it sends them.
-func unsyncedReport(_ *member, msg *raftpb.Message) []*raftpb.Message {
-	out := []*raftpb.Message{msg}
-	if n := len(msg.GetEntries()); msg.GetType() == raftpb.MsgApp && n > 0 &&
-		msg.GetEntries()[n-1].GetTerm() == msg.GetTerm() {
-		out = append(out, durableMessage(msg, msg.GetEntries()[n-1].GetIndex()))
-	}
-	return out
-}
-
-// minorityReport reports the leader's durable index to every member, whatever the configuration.
-func minorityReport(m *member, msg *raftpb.Message) []*raftpb.Message {
-	out := []*raftpb.Message{msg}
-	last, _ := m.log.LastIndex()
-	if term, _ := m.log.Term(last); msg.GetType() == raftpb.MsgHeartbeat && term == msg.GetTerm() {
-		out = append(out, durableMessage(msg, last))
-	}
-	return out
-}
-
-// commitIndexRead responds to a follower's read with the leader's commit index.
-func commitIndexRead(m *member, msg *raftpb.Message) []*raftpb.Message {
-	if msg.GetType() == raftpb.MsgReadIndexResp {
-		msg = proto.CloneOf(msg)
-		msg.Index = new(min(msg.GetIndex(), uint64(m.committed)))
-	}
-	return []*raftpb.Message{msg}
-}
-
-// sharedReadIndex makes the response to a follower's read confirm its later reads too, by raising
-// the number of the attempt at the end of the request's ID.
-func sharedReadIndex(_ *member, msg *raftpb.Message) []*raftpb.Message {
-	if msg.GetType() == raftpb.MsgReadIndexResp {
-		msg = proto.CloneOf(msg)
-		id := msg.GetEntries()[0].GetData()
-		id[len(id)-4]++
-	}
-	return []*raftpb.Message{msg}
 }

@@ -19,8 +19,9 @@ const (
 	// tickInterval is the tick interval of an accurate clock.
 	tickInterval = 100 * time.Millisecond
 	// electionTicks and heartbeatTicks are the production defaults.
-	electionTicks  = 10
-	heartbeatTicks = 1
+	electionTicks   = 10
+	heartbeatTicks  = 1
+	electionTimeout = electionTicks * tickInterval
 	// writeTimeout and readTimeout are the clients' request timeouts.
 	writeTimeout = 3 * time.Second
 	readTimeout  = 2 * time.Second
@@ -76,6 +77,7 @@ type profile struct {
 	stallPercent     int
 	lateTasks        bool // see pauses.go
 	stallsDatabases  bool // see databasestall.go
+	flipsBits        bool // see corruption.go
 
 	// The maintenance of the real store; see maintenance.go.
 	engineFlushes, defragments, backups, nearlyFull bool

@@ -81,11 +81,6 @@ func (q *requests) add(m *member, r *request, timeout time.Duration) {
 		return
 	}
 	q.waiting = append(q.waiting, r)
-	if mu := m.w.mutant; mu != nil && mu.answerEarly {
-		r.op.Revision = m.state.Revision() + 1
-		r.op.Succeeded = r.op.Kind == history.CompareAndPut
-		r.finish(m.w, history.Done)
-	}
 	incarnation := m.incarnation
 	m.w.after(timeout, func() {
 		if !r.finished && m.incarnation == incarnation {
@@ -130,10 +125,6 @@ func (q *reads) add(m *member, r *request, timeout time.Duration) {
 			r.finish(m.w, history.Refused)
 		}
 	})
-	if mu := m.w.mutant; mu != nil && mu.readLocally {
-		m.serve(r)
-		return
-	}
 	r.committed = m.w.invariants.lastCommitted
 	if err := m.driver.BeginRead(&r.reading); err != nil {
 		r.finish(m.w, history.Refused)

@@ -1,13 +1,9 @@
 package sim
 
 import (
-	"slices"
-
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/kvorum/kvorum/internal/util/wait"
-	"github.com/kvorum/kvorum/replica/core"
 	"github.com/kvorum/kvorum/replica/group"
 	"github.com/kvorum/kvorum/replica/raftlog"
 )
@@ -77,18 +73,4 @@ func (s *served) check(m *member) {
 		}
 	}
 	s.index = max(s.index, applied)
-}
-
-// commitlessLog stores no commit index.
-type commitlessLog struct{ core.Log }
-
-func (l commitlessLog) Append(batches ...raftlog.Batch) error {
-	batches = slices.Clone(batches)
-	for i := range batches {
-		if hard := batches[i].HardState; hard != nil {
-			batches[i].HardState = proto.CloneOf(hard)
-			batches[i].HardState.Commit = nil
-		}
-	}
-	return l.Log.Append(batches...)
 }

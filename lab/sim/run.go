@@ -29,11 +29,9 @@ type Options struct {
 	// Witness gives every run a witness, and 2 or 4 members unless Members is set. Otherwise, one
 	// seed in five has a witness. Replaying a seed requires the same value.
 	Witness bool
-	// Mistakes runs sequences of operators' mistakes, such as reverted and unmounted disks, instead
-	// of faults. Replaying a seed requires the same value.
-	Mistakes bool
-	// Mutant is the name of a deliberate bug to inject, or "" for none.
-	Mutant string
+	// Scenario is one of Scenarios, or "" for everything that the simulator can do. Replaying a
+	// seed requires the same value.
+	Scenario string
 	// VerifyReplay runs each seed twice and compares the traces.
 	VerifyReplay bool
 	// KeepGoing continues after a violation.
@@ -46,8 +44,6 @@ type Options struct {
 	// source.
 	Worker  []string
 	Workers int
-	// control runs with a mutant's profile but without its bug.
-	control bool
 	// Progress, if set, is called after each seed.
 	Progress func(done int, r RunResult)
 }
@@ -64,15 +60,9 @@ func (o Options) Validate() error {
 		return fmt.Errorf("invalid number of members %d: expected 1 to %d", o.Members, MaxMembers)
 	case !slices.Contains([]string{StoreDrawn, StoreReal, StoreMemory}, o.Store):
 		return fmt.Errorf("unknown store %q: expected %q or %q", o.Store, StoreReal, StoreMemory)
-	case o.Mutant != "" && findMutant(o.Mutant) == nil:
-		var names []string
-		for _, m := range mutants {
-			names = append(names, m.name)
-		}
-		return fmt.Errorf("unknown mutant %q: expected one of %s", o.Mutant,
-			strings.Join(names, ", "))
-	case o.Mistakes && o.Mutant != "":
-		return errors.New("a mutant cannot be combined with mistakes")
+	case o.Scenario != "" && scenarios[o.Scenario] == nil:
+		return fmt.Errorf("unknown scenario %q: expected one of %s", o.Scenario,
+			strings.Join(Scenarios(), ", "))
 	case o.Workers < 0:
 		return fmt.Errorf("invalid number of workers %d: must not be negative", o.Workers)
 	}
@@ -174,11 +164,8 @@ func (o Options) ReplayCommand(seed uint64) string {
 	if o.Witness {
 		s += " --witness"
 	}
-	if o.Mistakes {
-		s += " --mistakes"
-	}
-	if o.Mutant != "" {
-		s += " --mutant " + o.Mutant
+	if o.Scenario != "" {
+		s += " --scenario " + o.Scenario
 	}
 	return s
 }

@@ -82,16 +82,13 @@ func TestSeeds(t *testing.T) {
 		SnapshotsOverConflict,
 	}
 	for _, c := range Counters() {
-		if c == Mistakes || c == Conflicts {
-			continue // see TestMistakes
-		}
 		if r.Counts[c] == 0 && *seedCount >= 300 &&
 			(!slices.Contains(rare, c) || *seedCount >= 2000) {
 			t.Errorf("never reached in %d seeds: %s", *seedCount, c)
 		}
 		t.Logf("%10d %s", r.Counts[c], c)
 	}
-	t.Logf("%d operations", r.Operations)
+	t.Logf("%d seeds, %d operations", r.Runs, r.Operations)
 }
 
 // TestCatchUpThroughASmallInbox checks that the leader never has more in flight than fits in a
@@ -122,135 +119,6 @@ func TestReplay(t *testing.T) {
 	}
 }
 
-// recordedSeeds holds a seed that catches each mutant whose search is slow. A change to the
-// simulator or to the code under test can outdate a seed, which costs time but fails no test.
-var recordedSeeds = map[string]uint64{
-	"abandoned-lock":          4,
-	"abandoned-retry":         2,
-	"amplified-retry":         30,
-	"changing-report":         3,
-	"commit-index-read":       4,
-	"eager-expiry":            2,
-	"eager-leave":             4,
-	"eager-truncation":        3,
-	"early-cut":               3,
-	"early-prevote-lost":      7,
-	"early-promotion":         488,
-	"endless-wait":            5,
-	"etcd-13766":              9,
-	"etcd-14370":              13,
-	"etcd-14571":              14,
-	"etcd-14685":              10,
-	"etcd-15220":              8,
-	"etcd-15271":              9,
-	"etcd-17247":              8,
-	"etcd-17529":              8,
-	"etcd-18089":              71,
-	"etcd-18667":              8,
-	"etcd-20221-progress":     15,
-	"etcd-20271":              2,
-	"expired-forward":         24,
-	"forced-failover":         7,
-	"forgotten-install":       8,
-	"forgotten-vote":          17,
-	"handshake-only":          671,
-	"isolated-failover":       2,
-	"kept-tail":               3,
-	"late-members":            2,
-	"late-own-vote":           62,
-	"late-report":             422,
-	"late-sync":               11,
-	"leader-commit-read":      12,
-	"local-time":              2,
-	"lost-boot":               52,
-	"lost-event":              9,
-	"lost-sessions":           2,
-	"lying-state-sync":        2,
-	"minority-report":         2,
-	"old-term-report":         27,
-	"one-history":             52,
-	"outdated-election":       66,
-	"overtaking-apply":        2,
-	"overtaking-progress":     4,
-	"reused-id":               2,
-	"same-term":               90,
-	"stays-down":              7,
-	"taken-back":              4,
-	"unasked-apply":           10,
-	"unchecked-upgrade":       1,
-	"unclaimed-lock":          4,
-	"unconfirmed-read":        43,
-	"unordered-batch":         2,
-	"unproven-replacement":    12,
-	"unranked-candidates":     20,
-	"unrenewed-lease":         9,
-	"unsaved-commit":          523,
-	"unseen-grant":            56,
-	"witness-check-releases":  1,
-	"witness-deadlock":        7,
-	"witness-early-start":     16,
-	"witness-hasty":           4,
-	"witness-ignores-peer":    36,
-	"witness-late-release":    7,
-	"witness-low-mark":        4,
-	"witness-old-disk":        2,
-	"witness-read-only-check": 2,
-	"witness-recreated":       11,
-	"witness-rollback":        10,
-	"witness-stale-mark":      16,
-	"witness-takeover":        37,
-	"witness-uncompared":      21,
-	"witness-unconditional":   2,
-	"witness-unengaged-read":  176,
-	"witness-unfenced":        18,
-	"witness-unknown":         9,
-	"witness-unsynced":        40,
-	"witness-while-stopping":  25,
-	"wrong-answer":            3,
-}
-
-// mustCatch returns a run among o's seeds that catches a mutant. It tries the recorded seed first.
-func mustCatch(t *testing.T, name, bug string, o Options) RunResult {
-	t.Helper()
-	var r Report
-	if seed, ok := recordedSeeds[name]; ok {
-		if seed < o.Seed || seed >= o.Seed+uint64(o.Count) {
-			t.Fatalf("recorded seed %d is not among the mutant's %d seeds", seed, o.Count)
-		}
-		one := o
-		one.Seed, one.Count = seed, 1
-		if r = mustRun(t, one); len(r.Violations) == 0 {
-			t.Logf("seed %d no longer catches the mutant: update recordedSeeds", seed)
-		}
-	}
-	if len(r.Violations) == 0 {
-		r = mustRun(t, o)
-	}
-	if len(r.Violations) == 0 {
-		t.Fatalf("%s: not caught in %d seeds", bug, r.Runs)
-	}
-	v := r.Violations[0]
-	t.Logf("%s: caught by seed %d: %.200s", bug, v.Seed, v.Violation)
-	return v
-}
-
-// TestMutants checks that each mutant is caught within its number of seeds, and that the failing
-// seed passes without the bug.
-func TestMutants(t *testing.T) {
-	testrun.RequireFull(t) // CI runs it with "make suite NAME=test-sim"
-	if len(mutants) < 8 {
-		t.Errorf("only %d mutants", len(mutants))
-	}
-	for _, m := range mutants {
-		t.Run(m.name, func(t *testing.T) {
-			o := Options{Seed: 1, Count: m.seeds, Mutant: m.name}
-			v := mustCatch(t, m.name, m.bug, inProcesses(t, o))
-			o.Seed, o.Count, o.control = v.Seed, 1, true
-			wantClean(t, o, mustRun(t, o))
-		})
-	}
-}
-
 func TestInvalidOptions(t *testing.T) {
 	good := Options{Count: 1}
 	if err := good.Validate(); err != nil {
@@ -258,7 +126,7 @@ func TestInvalidOptions(t *testing.T) {
 	}
 	for _, o := range []Options{
 		{}, {Count: 1, Members: MaxMembers + 1}, {Count: 1, Members: -1}, {Count: 1, Store: "x"},
-		{Count: 1, Mutant: "x"}, {Count: 1, Workers: -1},
+		{Count: 1, Scenario: "x"}, {Count: 1, Workers: -1},
 	} {
 		if _, err := Run(t.Context(), o); err == nil {
 			t.Errorf("%+v was not rejected", o)

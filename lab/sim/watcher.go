@@ -39,21 +39,10 @@ func (h observedHub) Applied(revision int64, events []mvcc.Event, _ bool) {
 	h.m.w.invariants.checkEvents(h.m, events)
 	h.m.maybeFlushEngine()
 	recorded := h.Hub.Recording()
-	if mu := h.m.w.mutant; mu != nil && mu.loseEvents && len(events) > 0 && revision%16 == 0 {
-		events = events[1:]
-	}
 	if !recorded {
 		events = nil
 	}
 	h.Hub.Applied(revision, events, recorded)
-}
-
-// Installed implements store.Observer.
-func (h observedHub) Installed(revision int64) {
-	if mu := h.m.w.mutant; mu != nil && mu.forgetInstall {
-		return
-	}
-	h.Hub.Installed(revision)
 }
 
 // watcher is a client that watches all keys at a random speed. It moves from member to member, and

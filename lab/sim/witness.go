@@ -29,8 +29,8 @@ const witnessShare = 5
 // drawWitness turns a share of the runs into those of 2 or 2+2 members with a witness. It uses a
 // separate random source, so that the other runs are not affected by it.
 func drawWitness(rng *rand.Rand, p *profile, o Options) {
-	drawn := rng.IntN(witnessShare) == 0 && o.Members == 0 && o.Mutant == ""
-	if mu := findMutant(o.Mutant); !drawn && !o.Witness && (mu == nil || !mu.witness) {
+	drawn := rng.IntN(witnessShare) == 0 && o.Members == 0 && o.Scenario == ""
+	if !drawn && !o.Witness {
 		return
 	}
 	if o.Members == 0 {
@@ -59,11 +59,8 @@ type witnessStore struct {
 	swaps   int // other than those of health checks
 	// held, unless it is nil, collects the releases, which fail but stay in transit.
 	held []core.WitnessCall
-	// rolledBack is set once a record has been rolled back or copied on purpose.
+	// rolledBack is set once a record has been rolled back on purpose.
 	rolledBack bool
-	// The member readOnly cannot write, and the member copyUser uses copied as its record.
-	readOnly, copyUser group.MemberID
-	copied             *storedRecord
 }
 
 type storedRecord struct {
@@ -175,7 +172,7 @@ func (m witnessEnvironment) Call(call core.WitnessCall) {
 			return
 		}
 		if !w.net.chance(p.failPercent) {
-			respond(w.witnesses.execute(m.id, call))
+			respond(w.witnesses.execute(call))
 			return
 		}
 		if call.Data != nil {
@@ -183,7 +180,7 @@ func (m witnessEnvironment) Call(call core.WitnessCall) {
 		}
 		if w.rng.IntN(3) > 0 {
 			w.after(pick(w.rng, 0, drawTime(w.rng, 0, 5*time.Second)), func() {
-				w.witnesses.execute(m.id, call)
+				w.witnesses.execute(call)
 			})
 		}
 		respond(core.WitnessResult{Call: call, Err: errStore})
@@ -220,23 +217,15 @@ func (r *storedRecord) isCheck(next group.WitnessRecord) bool {
 }
 
 // execute performs a member's call atomically.
-func (s *witnessStore) execute(by group.MemberID, call core.WitnessCall) core.WitnessResult {
+func (s *witnessStore) execute(call core.WitnessCall) core.WitnessResult {
 	w, r := s.w, s.records[call.Witness]
-	if by == s.copyUser && call.Witness == s.copied.Witness {
-		r = s.copied
-	}
 	result := core.WitnessResult{Call: call}
-	if mu := w.mutant; mu != nil && mu.recreate && s.missing > 0 {
-		r.WitnessRecord, s.missing = group.WitnessRecord{Witness: call.Witness, Sequence: 1}, 0
-	}
 	switch {
 	case s.missing > 0:
 		result.Err = group.ErrWitnessMissing
 	case call.Data == nil:
 		result.Data, result.Version = r.Encode(), r.version()
-	case by == s.readOnly:
-		result.Err = errStore
-	case call.Version != r.version() && (w.mutant == nil || !w.mutant.unconditional):
+	case call.Version != r.version():
 		w.counts[WitnessConflicts]++
 		result.Err = group.ErrWitnessConflict
 	default:

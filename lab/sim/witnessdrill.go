@@ -29,8 +29,8 @@ const (
 	witnessFailoverMax = 3 * time.Second
 	// slowWitnessLatency is the latency of the store in some drills, which then have healTime.
 	slowWitnessLatency = 1300 * time.Millisecond
-	// deniedTime is how long members that must not lead get to try.
-	deniedTime = witnessStartTime + 2*time.Second
+	// deniedTime is how long members that must not lead get to try, after the wait for their peers.
+	deniedTime = core.WitnessStartTimeouts*electionTimeout + 2*time.Second
 )
 
 func (w *world) drillWitness() {
@@ -56,7 +56,6 @@ func (w *world) drillWitness() {
 	for _, step := range []func(){
 		d.recoverAll, d.checkUnused, d.loseHalf,
 		pick(w.rng, d.swapHalves, d.restoreOldDisk, d.rollBack, d.delayRelease), d.recoverAll,
-		d.makeMistake, d.recoverAll,
 	} {
 		if w.err == nil {
 			step()
@@ -173,7 +172,7 @@ func (d *witnessDrill) delayRelease() {
 	d.crashAll(d.lost)
 	d.mustServe(d.survivors[0], healTime, "after a second loss during the release")
 	for _, call := range s.held {
-		s.execute(d.survivors[0].id, call)
+		s.execute(call)
 	}
 	s.held = nil
 }
@@ -217,4 +216,11 @@ func startAll(members []*member) {
 			m.start()
 		}
 	}
+}
+
+// revert gives a stopped member an old copy of its disk, which does take it back in time.
+func (m *member) revert(old *simdisk.FS, record group.WitnessRecord) (undo func()) {
+	current, currentRecord, currentServed := m.disk, m.witnessRecord, m.served
+	m.disk, m.witnessRecord, m.served = old, record, served{}
+	return func() { m.disk, m.witnessRecord, m.served = current, currentRecord, currentServed }
 }

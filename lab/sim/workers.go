@@ -27,8 +27,7 @@ type workerOptions struct {
 	Members      int    `json:"members,omitempty"`
 	Store        string `json:"store,omitempty"`
 	Witness      bool   `json:"witness,omitempty"`
-	Mistakes     bool   `json:"mistakes,omitempty"`
-	Mutant       string `json:"mutant,omitempty"`
+	Scenario     string `json:"scenario,omitempty"`
 	VerifyReplay bool   `json:"verify_replay,omitempty"`
 }
 
@@ -40,8 +39,8 @@ func Worker(in io.Reader, out io.Writer) error {
 		return fmt.Errorf("failed to read the worker options: %w", err)
 	}
 	o := Options{
-		Seed: wo.Seed, Count: wo.Count, Members: wo.Members, Store: wo.Store, Mutant: wo.Mutant,
-		VerifyReplay: wo.VerifyReplay, Witness: wo.Witness, Mistakes: wo.Mistakes,
+		Seed: wo.Seed, Count: wo.Count, Members: wo.Members, Store: wo.Store,
+		VerifyReplay: wo.VerifyReplay, Witness: wo.Witness, Scenario: wo.Scenario,
 	}
 	if err := o.Validate(); err != nil {
 		return err
@@ -66,8 +65,8 @@ func runWorkers(o Options, emit func(seedRun) bool) error {
 	for i := range n {
 		wo := workerOptions{
 			Seed: o.Seed + uint64(i), Count: o.Count - i, Stride: n,
-			Members: o.Members, Store: o.Store, Mutant: o.Mutant, VerifyReplay: o.VerifyReplay,
-			Witness: o.Witness, Mistakes: o.Mistakes,
+			Members: o.Members, Store: o.Store, VerifyReplay: o.VerifyReplay,
+			Witness: o.Witness, Scenario: o.Scenario,
 		}
 		running.Go(func() { errs <- runWorker(o.Worker, wo, results, stop) })
 	}

@@ -23,7 +23,6 @@ type world struct {
 	seed    uint64
 	rng     *rand.Rand
 	profile profile
-	mutant  *mutant
 	driver  statemachine.Driver
 
 	queue
@@ -99,9 +98,6 @@ func seedProcess(seed uint64) (restore func()) {
 
 // runSeed runs one seed. Runs within a process are serialized.
 func runSeed(seed uint64, o Options) RunResult {
-	if o.Mistakes {
-		return runMistakes(seed, o)
-	}
 	defer seedProcess(seed)()
 	w := newWorld(seed, o)
 	w.run()
@@ -120,7 +116,6 @@ func newWorld(seed uint64, o Options) *world {
 	w := &world{
 		seed:      seed,
 		rng:       rand.New(rand.NewPCG(seed, 0x6b766f72756d)),
-		mutant:    findMutant(o.Mutant),
 		leases:    map[lease.ID]*leaseRecord{},
 		proposed:  map[group.Origin]*change{},
 		authModel: newAuthModel(),
@@ -132,12 +127,12 @@ func newWorld(seed uint64, o Options) *world {
 	// A separate random source keeps the other runs unchanged.
 	w.profile.tenants = rand.New(rand.NewPCG(seed, 0x74656e616e7473)).IntN(2) == 0
 	drawWitness(rand.New(rand.NewPCG(seed, 0x7769746e657373)), &w.profile, o)
-	if w.mutant == nil && w.profile.tenants && w.profile.realStore && w.profile.operators > 0 &&
+	if o.Scenario == "" && w.profile.tenants && w.profile.realStore && w.profile.operators > 0 &&
 		w.profile.lossAt == 0 && !w.profile.witness.enabled {
 		w.profile.autopilot = true
 		w.profile.faults = append(w.profile.faults, faultWipe)
 	}
-	if w.mutant == nil {
+	if o.Scenario == "" {
 		drawCongestion(rand.New(rand.NewPCG(seed, 0x636f6e67657374)), &w.profile)
 		drawCorruption(rand.New(rand.NewPCG(seed, 0x636f7272757074)), &w.profile, o)
 		drawQuiet(rand.New(rand.NewPCG(seed, 0x7175696574)), &w.profile)
@@ -145,18 +140,15 @@ func newWorld(seed uint64, o Options) *world {
 		drawMaintenance(rand.New(rand.NewPCG(seed, 0x75706b656570)), &w.profile)
 		drawPastReads(rand.New(rand.NewPCG(seed, 0x70617374)), &w.profile)
 		w.profile.stallsDatabases = true
-	}
-	if w.mutant != nil && w.mutant.tune != nil {
-		w.mutant.tune(&w.profile)
+		w.profile.flipsBits = true
+	} else {
+		scenarios[o.Scenario](&w.profile)
 	}
 	w.profile.tenants = w.profile.tenants && w.profile.realStore
 	// A forced new cluster can lose a lock, and a witness does not affect the protocol.
-	w.profile.locks = w.profile.realStore && w.mutant == nil && w.profile.lossAt == 0 &&
+	w.profile.locks = w.profile.realStore && o.Scenario == "" && w.profile.lossAt == 0 &&
 		!w.profile.corrupts && !w.profile.witness.enabled &&
 		rand.New(rand.NewPCG(seed, 0x6c6f636b73)).IntN(2) == 1
-	if o.control {
-		w.mutant = nil
-	}
 	w.driver = statemachine.Memory{}
 	if w.profile.realStore {
 		w.driver = statemachine.Store{Repairable: w.profile.corrupts}
@@ -201,7 +193,6 @@ func (w *world) run() {
 	w.log.Debug("profile", "profile", fmt.Sprintf("%+v", w.profile))
 	for _, m := range w.active {
 		m.start()
-		m.installMutantHook()
 	}
 	for _, c := range w.clients {
 		c.think()

@@ -38,6 +38,9 @@ func matching(all []step, pattern *regexp.Regexp) []step {
 // subtests counts the direct subtests of a test that have passed.
 func subtests(unit, test string) measure { return measure{unit, `^    --- PASS: ` + test + `/`} }
 
+// caught counts the checks of "kvorum-lab mutants run" that have caught their mutant.
+func caught(unit string) measure { return measure{unit, `^(\d+) of \d+ checks caught`} }
+
 // steps is a qualification. The benchmarks come last, when the machine has nothing else to do.
 var steps = slices.Concat(suites, fuzzing(), []step{{
 	name: "soak", suite: "[Soak test](#soak-test)", args: row("soak", "DURATION=2h"),
@@ -59,7 +62,7 @@ var suites = []step{{
 }, {
 	name: "robustness-mutants", suite: "The same tests reject builds with bugs",
 	args:     row("test-robustness-mutants"),
-	measures: []measure{subtests("builds", "TestMutantsFail")},
+	measures: []measure{caught("builds")},
 }, {
 	name: "etcd-e2e", suite: "etcd's end-to-end tests", args: row("test-etcd-e2e"),
 	measures: []measure{
@@ -74,19 +77,17 @@ var suites = []step{{
 	args:     row("test-applications", "ARGS=-write-docs"),
 	measures: []measure{subtests("setups", "TestApplications")},
 }, {
-	name: "explore", suite: "Exhaustive search, and its mutants with controls",
-	args: row("explore"),
-	measures: []measure{
-		{"searches", `^ +--- PASS: Test(?:Histories/\S+/|EveryOrder/)`},
-		subtests("mutants", "TestMutants"),
-	},
+	name: "explore", suite: "Exhaustive search", args: row("explore"),
+	measures: []measure{{"searches", `^ +--- PASS: Test(?:Histories/\S+/|EveryOrder/)`}},
 }, {
 	name: "model", suite: "Model of the witness protocol", args: row("model"),
 	measures: []measure{{"models", `^ok  `}, {"traps", `^trap  `}},
 }, {
-	name: "simulation", suite: "Simulation of 2,000 seeds, and its mutants with controls",
-	args: row("test-sim", "SEEDS=2000", "ARGS=-v"), maySkip: "TestUpstreamBugs",
-	measures: []measure{{"mutants", `^    --- PASS: Test\w*Mutants/`}},
+	name: "simulation", suite: "Simulation", args: row("test-sim", "SEEDS=2000", "ARGS=-v"),
+	measures: []measure{{"seeds", `: (\d+) seeds, \d+ operations$`}},
+}, {
+	name: "mutants", suite: "Mutants, with controls", args: row("mutants"),
+	measures: []measure{caught("checks")},
 }, {
 	name: "sweep", suite: "[Sweep of storage errors](#storage-errors)", args: row("sim-sweep"),
 	measures: []measure{

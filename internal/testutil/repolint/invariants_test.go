@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 )
 
@@ -14,7 +15,7 @@ func TestInvariantsNameTheirTests(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tests, code := make(map[string]bool), ""
+	tests, mutants := make(map[string]bool), ""
 	for _, f := range parseFiles(t, files(t, ".go")) {
 		text, err := os.ReadFile(filepath.Join(root, f.path))
 		if err != nil {
@@ -23,17 +24,21 @@ func TestInvariantsNameTheirTests(t *testing.T) {
 		for _, m := range regexp.MustCompile(`(?m)^func (Test\w+)\(`).FindAllSubmatch(text, -1) {
 			tests[string(m[1])] = true
 		}
-		if filepath.Base(f.path) == "mutants.go" {
-			code += string(text)
+	}
+	lists, _ := filepath.Glob(filepath.Join(root, "lab", "mutants", "patches", "*.txt"))
+	for _, list := range lists {
+		text, err := os.ReadFile(list)
+		if err != nil {
+			t.Fatal(err)
 		}
+		mutants += string(text)
 	}
 	named := make(map[string]bool)
 	for _, m := range regexp.MustCompile("`([A-Za-z0-9-]+)`").FindAllStringSubmatch(string(page),
 		-1) {
 		name := m[1]
 		named[name] = true
-		mutant := regexp.MustCompile(`name: "` + regexp.QuoteMeta(name) + `"`).MatchString(code)
-		if !tests[name] && !mutant {
+		if !tests[name] && !strings.Contains(mutants, "\nmutant: "+name+"\n") {
 			t.Errorf("docs/internals/invariants.md names %s, which is neither a test nor a mutant",
 				name)
 		}

@@ -11,6 +11,7 @@ and is not part of a release. See lab/README.md.`,
 	Commands: []program.Command{
 		{Name: "sim", Section: program.Common, New: newSimCommand},
 		{Name: "hammer", Section: program.Common, New: newHammerCommand},
+		{Name: "mutants", Section: program.Common, New: newMutantsCommand},
 	},
 }
 

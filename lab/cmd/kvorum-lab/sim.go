@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"runtime"
@@ -18,9 +17,6 @@ import (
 	"github.com/kvorum/kvorum/internal/util/usage"
 	"github.com/kvorum/kvorum/lab/sim"
 )
-
-// simProgressInterval is the minimum time between updates of the progress line.
-const simProgressInterval = 200 * time.Millisecond
 
 type simCommand struct {
 	options sim.Options
@@ -40,12 +36,10 @@ seed. The simulator checks that no acknowledged write is lost, that every read i
 members agree, and that the cluster makes progress once all faults are healed.
 
 For a failing seed, the output includes a command that reproduces the run exactly. See
-docs/internals/simulator.md for details.
-
---mutant injects a deliberate bug that the simulator must detect; "--mutant list" lists the bugs.`,
+docs/internals/simulator.md for details.`,
 		Example: `  kvorum-lab sim --count 2000
   kvorum-lab sim --seed 17 --count 1 -v
-  kvorum-lab sim --count 100 --mutant forgotten-vote`,
+  kvorum-lab sim --count 100 --scenario votes`,
 		Annotations: cmdutil.Traits(cmdutil.StopsItself),
 		Args:        cmdutil.ExactArgs(),
 		RunE:        c.run,
@@ -61,14 +55,13 @@ docs/internals/simulator.md for details.
 	f.BoolVar(&c.options.Witness, "witness", false,
 		"run only clusters with a witness (default: one seed in five); a replay requires the "+
 			"same value")
-	f.BoolVar(&c.options.Mistakes, "mistakes", false,
-		"copy, revert and unmount disks as an operator might, instead of injecting faults")
+	f.StringVar(&c.options.Scenario, "scenario", "",
+		"concentrate on one part of the protocol: "+strings.Join(sim.Scenarios(), ", ")+
+			"; a replay requires the same value")
 	f.BoolVar(&c.options.VerifyReplay, "verify-replay", false,
 		"run each seed twice and check that both runs are identical")
 	f.BoolVar(&c.options.KeepGoing, "keep-going", false, "continue after the first failure")
 	f.IntVar(&c.options.Workers, "workers", runtime.NumCPU(), "number of worker processes")
-	f.StringVar(&c.options.Mutant, "mutant", "",
-		`name of a deliberate bug to inject; "list" lists the names`)
 	f.BoolVarP(&c.verbose, "verbose", "v", false,
 		"print every event with its simulated time")
 	f.BoolVar(&c.worker, "worker", false,
@@ -83,9 +76,6 @@ func (c *simCommand) run(cmd *cobra.Command, _ []string) error {
 	if c.worker {
 		return sim.Worker(cmd.InOrStdin(), out)
 	}
-	if c.options.Mutant == "list" {
-		return printMutants(out, c.output.JSON())
-	}
 	if err := c.options.Validate(); err != nil {
 		return usage.Errorf("sim: %w", err)
 	}
@@ -96,9 +86,15 @@ func (c *simCommand) run(cmd *cobra.Command, _ []string) error {
 		c.options.Worker = []string{self, "sim", "--worker"}
 	}
 	start := time.Now()
-	clear := c.showProgress(cmd.ErrOrStderr(), start)
+	progress := terminal.NewProgress(cmd.ErrOrStderr())
+	if !c.verbose {
+		c.options.Progress = func(done int, _ sim.RunResult) {
+			progress.Show("%d of %d seeds, %.0f per minute", done, c.options.Count,
+				float64(done)/time.Since(start).Minutes())
+		}
+	}
 	report, err := sim.Run(cmd.Context(), c.options)
-	clear()
+	progress.End()
 	if err != nil {
 		return fmt.Errorf("simulate: %w", err)
 	}
@@ -116,26 +112,6 @@ func (c *simCommand) run(cmd *cobra.Command, _ []string) error {
 		return fmt.Errorf("interrupted after %d of %d seeds", report.Runs, c.options.Count)
 	}
 	return nil
-}
-
-// showProgress displays a progress line if errOut is a terminal. The returned function erases the
-// line.
-func (c *simCommand) showProgress(errOut io.Writer, start time.Time) (clear func()) {
-	if !terminal.Is(errOut) || c.verbose {
-		return func() {}
-	}
-	raw := terminal.Raw(errOut)
-	var shown time.Time
-	c.options.Progress = func(done int, _ sim.RunResult) {
-		now := time.Now()
-		if now.Sub(shown) < simProgressInterval {
-			return
-		}
-		shown = now
-		fmt.Fprintf(raw, "\r%d of %d seeds, %.0f per minute\x1b[K", done, c.options.Count,
-			float64(done)/now.Sub(start).Minutes())
-	}
-	return func() { fmt.Fprint(raw, "\r\x1b[K") }
 }
 
 // sourceCommit returns the commit from which the program was built. It uses the build information

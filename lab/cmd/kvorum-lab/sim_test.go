@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
+	"github.com/kvorum/kvorum/lab/sim"
 )
 
 func runSim(t *testing.T, args ...string) (status int, out, errOut string) {
@@ -29,18 +30,16 @@ func TestSim(t *testing.T) {
 
 // TestSimFailure checks that a failure prints the seed, the violation and the replay command.
 func TestSimFailure(t *testing.T) {
-	status, out, _ := runSim(t, "--seed", "3", "--count", "9", "--workers", "1", "--store",
-		"memory", "--members", "3", "--mutant", "local-read")
-	if status != 1 {
-		t.Fatalf("status %d, output:\n%s", status, out)
+	summary := simSummary{
+		Options: sim.Options{Members: 3, Store: sim.StoreMemory, Scenario: "votes"},
+		Report:  sim.Report{Violations: []sim.RunResult{{Seed: 7, Violation: "two leaders"}}},
+		Commit:  "abc",
 	}
-	for _, want := range []string{
-		"FAILED seed ", "revisions: ", "\nreplay: go run -C lab ./cmd/kvorum-lab sim --seed ",
-		" --count 1 --members 3 --store memory --mutant local-read\n",
-	} {
-		if !strings.Contains(out, want) {
-			t.Errorf("output has no %q:\n%s", want, out)
-		}
+	var out strings.Builder
+	want := "\nFAILED seed 7 at commit abc\ntwo leaders\nreplay: go run -C lab ./cmd/kvorum-lab " +
+		"sim --seed 7 --count 1 --members 3 --store memory --scenario votes\n"
+	if err := summary.Print(&out, false); err != nil || !strings.Contains(out.String(), want) {
+		t.Errorf("got %v, and the output:\n%s", err, &out)
 	}
 }
 
@@ -60,16 +59,9 @@ func TestSimJSON(t *testing.T) {
 	}
 }
 
-func TestSimMutantList(t *testing.T) {
-	status, out, _ := runSim(t, "--mutant", "list")
-	if status != 0 || strings.Count(out, "\n") < 8 || !strings.Contains(out, "forgotten-vote") {
-		t.Fatalf("status %d, output:\n%s", status, out)
-	}
-}
-
 func TestSimUsageErrors(t *testing.T) {
 	for _, args := range [][]string{
-		{"--count", "0"}, {"--members", "10"}, {"--mutant", "no-such"}, {"--store", "disk"},
+		{"--count", "0"}, {"--members", "10"}, {"--scenario", "no-such"}, {"--store", "disk"},
 		{"extra"}, {"--sed", "1"},
 	} {
 		if status, _, errOut := runSim(t, args...); status != cmdutil.ExitUsage ||

@@ -73,17 +73,3 @@ func (s *simSummary) printJSON(out io.Writer) error {
 	}
 	return terminal.PrintJSON(out, j)
 }
-
-// printMutants lists the deliberate bugs.
-func printMutants(out io.Writer, asJSON bool) error {
-	if asJSON {
-		return terminal.PrintJSON(out, sim.Mutants())
-	}
-	t := terminal.Table{}
-	t.Add("NAME", "RULE", "BUG")
-	for _, m := range sim.Mutants() {
-		t.Add(m.Name, m.Rule, m.Bug)
-	}
-	t.Print(out)
-	return nil
-}

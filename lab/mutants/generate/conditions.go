@@ -1,15 +1,14 @@
-package main
+package generate
 
 import (
 	"go/ast"
 	"go/token"
 	"go/types"
-	"path/filepath"
 	"strings"
 )
 
-// This file has the mutants of -conditions. Each shows that some test depends on one condition, or
-// on one assignment.
+// This file has the mutants that show that some test depends on one condition, or on one
+// assignment.
 
 // findPending records the children of a node that get such mutants.
 func (r *rewriter) findPending(node ast.Node) {
@@ -79,13 +78,4 @@ func (r *rewriter) rewritePending(node ast.Node) {
 	}
 	ast.Inspect(node, r.visit)
 	r.replace(node.End(), node.End(), "%s", closing)
-}
-
-// add registers a mutant that Gremlins does not generate, and returns its ID.
-func (r *rewriter) add(pos token.Pos, mutator string) int {
-	at := r.file.Position(pos)
-	file, _ := filepath.Rel(*root, at.Filename) // both are absolute
-	m := &mutant{Type: mutator, Line: at.Line, Column: at.Column, file: file, compiled: true}
-	r.register(m)
-	return m.id
 }

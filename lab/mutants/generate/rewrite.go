@@ -1,25 +1,21 @@
-package main
+package generate
 
 import (
 	"fmt"
 	"go/ast"
 	"go/token"
 	"go/types"
-	"path/filepath"
 	"slices"
 	"strings"
-
-	"golang.org/x/tools/go/packages"
 )
 
-// selector is the file that each mutated package gains. MUTANT holds the ID of the active mutant.
-// The ID of each mutant that might have changed a result is appended to the file MUTANTS_REACHED.
+// selector is the file that each mutated package gains.
 const selector = `package %s
 
 import ("cmp"; "os"; "strconv"; "sync/atomic")
 
-var gremlinActive, _ = strconv.Atoi(os.Getenv("MUTANT"))
-var gremlinLog, _ = os.OpenFile(os.Getenv("MUTANTS_REACHED"), os.O_WRONLY|os.O_APPEND, 0)
+var gremlinActive, _ = strconv.Atoi(os.Getenv(%q))
+var gremlinLog, _ = os.OpenFile(os.Getenv(%q), os.O_WRONLY|os.O_APPEND, 0)
 var gremlinLogged [%d]atomic.Bool
 
 func gremlin(id int) bool {
@@ -52,35 +48,27 @@ func gremlinAdd[T ~int | ~int32 | ~int64 | ~uint8 | ~uint32 | ~uint64 | ~float64
 
 // A rewriter copies a file from start to end, and inserts the mutants on the way.
 type rewriter struct {
+	set     *Set // receives the mutants
 	info    *types.Info
 	file    *token.File
+	path    string // of file, relative to the root
 	source  string
-	mutants []*mutant // of this file
 	out     strings.Builder
 	copied  int        // the offset in source up to which out is complete
 	parents []ast.Node // of the current node
 
-	// register gives an ID to a mutant of conditions.go. pending has the conditions that have been
+	// conditions enables the mutants of conditions.go. pending has the conditions that have been
 	// found but not rewritten yet.
-	register func(*mutant)
-	pending  map[ast.Node]bool
+	conditions bool
+	pending    map[ast.Node]bool
 }
 
 // rewrite returns the source of a file in which each mutant can be selected at run time. It leaves
 // out constant expressions, signs, string concatenation, multiplication, division, and jumps whose
 // mutant might not compile.
-func rewrite(
-	pkg *packages.Package, file *ast.File, source string, mutants []*mutant, register func(*mutant),
-) string {
-	r := &rewriter{
-		info: pkg.TypesInfo, file: pkg.Fset.File(file.Pos()), source: source,
-		register: register, pending: make(map[ast.Node]bool),
-	}
-	r.mutants = slices.DeleteFunc(slices.Clone(mutants), func(m *mutant) bool {
-		return filepath.Base(m.file) != filepath.Base(r.file.Name())
-	})
+func (r *rewriter) rewrite(file *ast.File) string {
 	ast.Inspect(file, r.visit)
-	return r.out.String() + source[r.copied:]
+	return r.out.String() + r.source[r.copied:]
 }
 
 func (r *rewriter) visit(node ast.Node) bool {
@@ -88,7 +76,7 @@ func (r *rewriter) visit(node ast.Node) bool {
 		r.rewritePending(node)
 		return false
 	}
-	if *conditions {
+	if r.conditions {
 		r.findPending(node)
 	}
 	switch n := node.(type) {
@@ -103,13 +91,13 @@ func (r *rewriter) visit(node ast.Node) bool {
 	case *ast.IncDecStmt:
 		x := r.source[r.file.Offset(n.X.Pos()):r.file.Offset(n.X.End())]
 		r.replace(n.Pos(), n.End(), "func() { if gremlin(%d) == %t { %s-- } else { %[3]s++ } }()",
-			r.claim(n.TokPos, "INCREMENT_DECREMENT"), n.Tok == token.INC, x)
+			r.add(n.TokPos, "INCREMENT_DECREMENT"), n.Tok == token.INC, x)
 		return false
 	case *ast.BranchStmt:
 		other := map[token.Token]string{token.BREAK: "continue", token.CONTINUE: "break"}[n.Tok]
 		if other != "" && n.Label == nil && r.inFiniteLoop() {
 			r.replace(n.Pos(), n.Pos(), "if gremlin(%d) { %s }; ",
-				r.claim(n.Pos(), "INVERT_LOOPCTRL"), other)
+				r.add(n.Pos(), "INVERT_LOOPCTRL"), other)
 		}
 	}
 	r.parents = append(r.parents, node)
@@ -119,7 +107,7 @@ func (r *rewriter) visit(node ast.Node) bool {
 func (r *rewriter) binary(n *ast.BinaryExpr) {
 	before, operator, after := "", n.Op.String(), ""
 	call := func(function, mutator string) {
-		before = fmt.Sprintf("%s(%d, ", function, r.claim(n.OpPos, mutator))
+		before = fmt.Sprintf("%s(%d, ", function, r.add(n.OpPos, mutator))
 		operator, after = fmt.Sprintf(", %q, ", n.Op), ")"
 	}
 	switch n.Op {
@@ -127,7 +115,7 @@ func (r *rewriter) binary(n *ast.BinaryExpr) {
 		call("gremlinCompare", "CONDITIONALS_BOUNDARY")
 		fallthrough
 	case token.EQL, token.NEQ:
-		id := r.claim(n.OpPos, "CONDITIONALS_NEGATION")
+		id := r.add(n.OpPos, "CONDITIONALS_NEGATION")
 		before, after = fmt.Sprintf("(gremlin(%d) != (%s", id, before), after+"))"
 	case token.LAND, token.LOR:
 		call("gremlinLogical", "INVERT_LOGICAL")
@@ -160,16 +148,12 @@ func (r *rewriter) inFiniteLoop() bool {
 	return false
 }
 
-// claim marks the mutant at pos as compiled and returns its ID.
-func (r *rewriter) claim(pos token.Pos, mutator string) int {
+// add registers a mutant at pos, and returns its ID.
+func (r *rewriter) add(pos token.Pos, mutation string) int {
 	at := r.file.Position(pos)
-	for _, m := range r.mutants {
-		if m.Line == at.Line && m.Column == at.Column && m.Type == mutator {
-			m.compiled = true
-			return m.id
-		}
-	}
-	panic(fmt.Sprintf("%s: Gremlins generated no %s mutant", at, mutator))
+	name := fmt.Sprintf("%s:%d:%d:%s", r.path, at.Line, at.Column, mutation)
+	r.set.Names = append(r.set.Names, name)
+	return len(r.set.Names)
 }
 
 // replace copies the source up to start, and writes the formatted text instead of start to end.

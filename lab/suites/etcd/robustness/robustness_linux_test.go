@@ -18,6 +18,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/mutants"
 )
 
 var (
@@ -79,41 +80,43 @@ func (s scenario) check(t *testing.T, kvorum string, seed uint64) (undecided int
 	return undecided
 }
 
-// TestMutantsFail checks that the validation rejects builds with a bug from lab/mutants/hand.
+// TestMutantsFail checks that the validation rejects builds with the mutants that name it.
 func TestMutantsFail(t *testing.T) {
 	if !*mutantsFlag {
 		t.Skip("SKIPPED: requires -mutants, because it builds kvorum three times")
 	}
 	const maxRuns = 5 // a run exposes a bug only if the traffic happens to observe it
-	for _, c := range []struct{ mutant, scenario, violation string }{
-		{"stale-reads", "3-members-partition-leader", "linearization: Failure"},
-		{"early-acknowledge", "etcd-14370-write-lost-in-crash", "linearization: Failure"},
-		{"untold-delete", "etcd-15220-early-progress-notification", "watch: Failure"},
-	} {
-		t.Run(c.mutant, func(t *testing.T) {
+	all, err := mutants.List()
+	harness.Must(t, err)
+	for _, m := range all {
+		isOurs := func(c mutants.Check) bool { return c.Kind == mutants.Robustness }
+		at := slices.IndexFunc(m.Checks, isOurs)
+		if at < 0 {
+			continue
+		}
+		name, violation := m.Checks[at].Args[0], m.Checks[at].Args[1]+": Failure"
+		t.Run(m.Name, func(t *testing.T) {
 			t.Cleanup(func() {
 				if t.Skipped() {
 					t.Error("the mutant was not tested; its scenario needs root")
 				}
 			})
 			broken := filepath.Join(t.TempDir(), "kvorum")
-			tools := filepath.Join(harness.Builder(t).Repo, "lab")
-			harness.RunIn(t, tools, "env", "CGO_ENABLED=0", "go", "run",
-				"./mutants/hand", "-C", "..", "-run", "^"+c.mutant+"$", "-build", broken)
-			i := slices.IndexFunc(scenarios, func(s scenario) bool { return s.name == c.scenario })
+			harness.Must(t, mutants.Build(t.Context(), mutants.Kvorum, m.Name, broken))
+			i := slices.IndexFunc(scenarios, func(s scenario) bool { return s.name == name })
 			s := scenarios[i]
 			s.workload.Compaction = nil // that traffic panics if the revision decreases
 			for seed := range uint64(maxRuns) {
 				err := s.run(t, broken, seed).Error()
 				t.Logf("run %d: %v", seed+1, err)
-				if err != nil && strings.HasPrefix(err.Error(), c.violation) {
+				if err != nil && strings.HasPrefix(err.Error(), violation) {
 					if err := s.run(t, harness.Program(t, "kvorum"), seed).Error(); err != nil {
 						t.Errorf("the run also fails without the mutant: %v", err)
 					}
 					return
 				}
 			}
-			t.Errorf("none of %d runs reported %q", maxRuns, c.violation)
+			t.Errorf("none of %d runs reported %q", maxRuns, violation)
 		})
 	}
 }

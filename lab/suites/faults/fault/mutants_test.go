@@ -12,19 +12,20 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/lab/harness"
+	"github.com/kvorum/kvorum/lab/mutants"
 )
 
 // foundMax is the time limit for hammer to detect a violation.
 const foundMax = time.Minute
 
 // TestHammerFindsBrokenStores checks that hammer detects three faulty builds, each made with
-// one mutation from lab/mutants/hand: one serves stale local reads, one never expires leases, and
+// one mutant of package mutants: one serves stale local reads, one never expires leases, and
 // one acknowledges writes before fsync and then loses power.
 func TestHammerFindsBrokenStores(t *testing.T) {
 	if testing.Short() {
 		t.Skip("SKIPPED: builds kvorum four times")
 	}
-	tools, lab := filepath.Join(harness.Builder(t).Repo, "lab"), harness.Program(t, "kvorum-lab")
+	lab := harness.Program(t, "kvorum-lab")
 	for _, c := range []struct {
 		mutant   string
 		flags    []string
@@ -43,8 +44,7 @@ func TestHammerFindsBrokenStores(t *testing.T) {
 				t.Skip("SKIPPED: simulating power loss requires root")
 			}
 			broken := filepath.Join(t.TempDir(), "kvorum")
-			harness.RunIn(t, tools, "go", "run", "./mutants/hand", "-C", "..", "-run", "^"+c.mutant+"$",
-				"-build", broken)
+			harness.Must(t, mutants.Build(t.Context(), mutants.Kvorum, c.mutant, broken))
 			ctx, cancel := context.WithTimeout(t.Context(), foundMax)
 			defer cancel()
 			cmd := exec.CommandContext(ctx, lab, append([]string{
