@@ -141,8 +141,8 @@ func (i *incident) newWorker(int) hammer.ClientFunc {
 		if percent := values.random.IntN(100); percent < 30 {
 			kind, op = opPut, clientv3.OpPut(pod, values.next(podBytes))
 		} else if percent < 90 {
-			kind, op = opPut, clientv3.OpPut(fmt.Sprint(nodeLeasePrefix, values.random.IntN(mixNodes)),
-				values.next(nodeLeaseBytes))
+			lease := fmt.Sprint(nodeLeasePrefix, values.random.IntN(mixNodes))
+			kind, op = opPut, clientv3.OpPut(lease, values.next(nodeLeaseBytes))
 		}
 		for {
 			attempt, cancel := context.WithTimeout(ctx, attemptTimeout)

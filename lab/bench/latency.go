@@ -127,7 +127,8 @@ func (s *session) measureCell(ctx context.Context, c cell, beds testbeds) error 
 		}
 		p50, p99 := percentilesOf(res)
 		values := []float64{millis(p50), millis(p99), float64(res.All.Refused), millis(slowest)}
-		return values[:len(lines)], errors.Join(c.checkFloor(res.All), beds[sub.name].awaitIdle(ctx))
+		err = errors.Join(c.checkFloor(res.All), beds[sub.name].awaitIdle(ctx))
+		return values[:len(lines)], err
 	})
 }
 

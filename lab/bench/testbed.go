@@ -216,7 +216,8 @@ func (b *testbed) fill(ctx context.Context, clients, count, size int) error {
 // awaitIdle waits for the work that a run has left behind, such as a lagging member's, so that it
 // takes no CPU time from the next run. After quietMax, that run starts anyway.
 func (b *testbed) awaitIdle(ctx context.Context) error {
-	const window, idleCPU, quietMax = 100 * time.Millisecond, 30 * time.Millisecond, 15 * time.Second
+	const window, idleCPU = 100 * time.Millisecond, 30 * time.Millisecond
+	const quietMax = 15 * time.Second
 	var before time.Duration
 	for range quietMax / window {
 		u, err := b.Usage()

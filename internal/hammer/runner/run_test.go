@@ -505,10 +505,11 @@ func TestInvalidFlags(t *testing.T) {
 		"--connections -1":      "--connections",
 		"--clients 1,2,3,4,5,6,7,8,9,10,11 --rate 1,2,3,4,5,6,7,8,9,10": "limited to 100 runs",
 		"--report /no/such/directory/report.html":                       "--report",
-		"--faults=kill,network":                                         "a whole group (process); or any",
-		"--dir other":                                                   "--dir requires --faults",
-		"--fault-every 5s":                                              "--fault-every requires --faults",
-		"--timeout 0s":                                                  "must be a positive duration",
+
+		"--faults=kill,network": "a whole group (process); or any",
+		"--dir other":           "--dir requires --faults",
+		"--fault-every 5s":      "--fault-every requires --faults",
+		"--timeout 0s":          "must be a positive duration",
 	} {
 		if out, err := try(t, append(strings.Fields(args),
 			"--endpoints", own)...); !errors.As(err, new(*usage.Error)) ||
