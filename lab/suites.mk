@@ -91,8 +91,11 @@ suite.api = cd tools && $(GO) test ./goapi && $(GO) run ./goapi ../testdata/rele
 
 ## run CI's suites for longer, and add the slowest ones
 suite.ci-full = .ci/run --full
-## run the simulator's tests with SEEDS (2000) seeds
-suite.test-sim = KVORUM_TEST_FULL=1 $(GO) test -C lab ./sim -count=1 -timeout 0 $(ARGS) -args -sim.count=$(or $(SEEDS),2000)
+## run the simulator's tests with SEEDS (2000) seeds; then its mutants
+define suite.test-sim
+KVORUM_TEST_FULL=1 $(GO) test -C lab ./sim -count=1 -timeout 0 $(ARGS) -args -sim.count=$(or $(SEEDS),2000)
+$(MUTANTS) run --checks=sim
+endef
 ## plant the bugs of etcd and hashicorp/raft, and time the search for each; BUGS is a regexp
 suite.sim-upstream = $(MUTANTS) run --checks=sim --from-scratch '$(or $(BUGS),^(etcd|hashicorp)-[0-9])'
 ## run SEEDS (100) drills and mistakes from SEED (1), or a STORY, on simulated machines
@@ -109,9 +112,11 @@ suite.sim-sweep = $(call SWEEP,)
 suite.sim-sweep-quick = $(call SWEEP,-sim.sample=8 -sim.match='^(1.0: rolling-restart|host-on-disk 1: stop)')
 ## run SEEDS (2000) seeds of the simulation of a rolling migration from etcd
 suite.sim-migration = $(GO) test ./internal/feature/migration -timeout 0 -v -run '$(CUTOVER_TESTS)' -seeds $(or $(SEEDS),2000)
-## search all executions of the Raft core, up to STEPS (1500000) steps a search
-suite.explore = $(GO) test -C lab ./sim/explore -count=1 -timeout 0 -v -args \
-	-explore.steps=$(or $(STEPS),1500000)
+## search all executions of the Raft core, up to STEPS (1500000) steps a search; then mutants
+define suite.explore
+$(GO) test -C lab ./sim/explore -count=1 -timeout 0 -v -args -explore.steps=$(or $(STEPS),1500000)
+$(MUTANTS) run --checks=search
+endef
 ## check the witness protocol exhaustively with Spin (100 CPU-seconds)
 suite.model = lab/sim/model/check.sh
 ## check the smallest model, and that each trap has a counterexample
@@ -126,10 +131,10 @@ suite.race-all = KVORUM_TEST_FULL=1 $(GO) test -race -short -timeout 120m ./...
 ## fuzz the targets that match FUZZ for FUZZTIME (20s) each, with WORKERS; SHARD=2/4 is a part
 suite.fuzz = GO="$(GO)" tools/fuzz.sh
 ## run the CHECKS (all but robustness) of all mutants, or of those that match RUN
-suite.mutants = $(MUTANTS) run --checks=$(or $(CHECKS),test$(comma)sim$(comma)search$(comma)hammer) $(ARGS) '$(RUN)'
-## run SEEDS (60) seeds of the simulator, and a sample of the mutants
+suite.mutants = $(MUTANTS) run --checks=$(or $(CHECKS),test$(comma)sim$(comma)search$(comma)hammer) '$(RUN)'
+## run the simulator's quick tests with SEEDS (60) seeds, and a sample of the mutants
 define suite.sim-quick
-$(GO) test -C lab ./sim -count=1 -run TestSeeds -args -sim.count=$(or $(SEEDS),60)
+$(GO) test -C lab ./sim -count=1 -timeout 0 -args -sim.count=$(or $(SEEDS),60)
 $(MUTANTS) run --checks=sim,search $(SAMPLED_MUTANTS)
 endef
 ## test generated mutants of PACKAGES, also with the tests of WITH (a,b), for BUDGET (1s) each

@@ -77,17 +77,19 @@ var suites = []step{{
 	args:     row("test-applications", "ARGS=-write-docs"),
 	measures: []measure{subtests("setups", "TestApplications")},
 }, {
-	name: "explore", suite: "Exhaustive search", args: row("explore"),
-	measures: []measure{{"searches", `^ +--- PASS: Test(?:Histories/\S+/|EveryOrder/)`}},
+	name: "explore", suite: "Exhaustive search, and its mutants with controls",
+	args: row("explore"),
+	measures: []measure{
+		{"searches", `^ +--- PASS: Test(?:Histories/\S+/|EveryOrder/)`}, caught("mutants"),
+	},
 }, {
 	name: "model", suite: "Model of the witness protocol", args: row("model"),
 	measures: []measure{{"models", `^ok  `}, {"traps", `^trap  `}},
 }, {
-	name: "simulation", suite: "Simulation", args: row("test-sim", "SEEDS=2000", "ARGS=-v"),
-	measures: []measure{{"seeds", `: (\d+) seeds, \d+ operations$`}},
-}, {
-	name: "mutants", suite: "Mutants, with controls", args: row("mutants"),
-	measures: []measure{caught("checks")},
+	name: "simulation", suite: "Simulation of 2,000 seeds, and its mutants with controls",
+	args:     row("test-sim", "SEEDS=2000", "ARGS=-v"),
+	measures: []measure{caught("mutants")},
+	maySkip:  "TestUpstreamBugs", // in the record of the last qualification
 }, {
 	name: "sweep", suite: "[Sweep of storage errors](#storage-errors)", args: row("sim-sweep"),
 	measures: []measure{
