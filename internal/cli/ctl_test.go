@@ -136,11 +136,14 @@ func TestMessagesAreAdapted(t *testing.T) {
 	}
 	mention, help, positions := ctlMention(), helpOf(Kvorum.Root()), token.NewFileSet()
 	adapts := regexp.MustCompile(`^&\{(progname \w+|usage Errorf|cmdutil InsteadOfFlag)\}$`)
-	adapted := 0
+	adapted, buildsCommand := 0, false
 	inspect := func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.GenDecl: // a constant is adapted where it is used
 			return false
+		case *ast.FuncDecl:
+			name := strings.ToLower(n.Name.Name)
+			buildsCommand = strings.HasPrefix(name, "new") || strings.HasPrefix(name, "add")
 		case *ast.CallExpr:
 			if adapts.MatchString(fmt.Sprint(n.Fun)) {
 				adapted++
@@ -148,7 +151,8 @@ func TestMessagesAreAdapted(t *testing.T) {
 			}
 		case *ast.BasicLit:
 			text, _ := strconv.Unquote(n.Value)
-			if mention.MatchString(withoutMissing(text)) && !strings.Contains(help, text) {
+			isHelp := buildsCommand && strings.Contains(help, text)
+			if !isHelp && mention.MatchString(withoutMissing(text)) {
 				t.Errorf("%s: pass %s through package progname", positions.Position(n.Pos()),
 					n.Value)
 			}
