@@ -15,7 +15,6 @@ func (l *Loop) dispatch(fx core.Effects) error {
 	if l.cfg.Observer != nil {
 		observed := fx // passing &fx would allocate it in every step, also without an observer
 		l.cfg.Observer.Stepped(l.core.Status(), &observed)
-		fx = observed // the simulator's mutants modify the effects
 	}
 	if err := l.trackLog(&fx); err != nil {
 		return err
