@@ -24,6 +24,7 @@ jobs:
           - suite NAME=sim-machines SEEDS=1500 ARGS=-sim.replays=100
           - suite NAME=test-disks
           - suite NAME=explore
+          - suite NAME=test-sim
           - suite NAME=mutants
           - suite NAME=test-robustness-mutants
           - suite NAME=test-pods
