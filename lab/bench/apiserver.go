@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/hammer"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/lab/harness"
 	"github.com/kvorum/kvorum/lab/harness/kube"
 )
 
@@ -57,7 +58,7 @@ func (b *testbed) startAPIServer(ctx context.Context, endpoints []string) (*apiS
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
-	a, err := kube.Start(ctx, panicking{}, kube.Config{
+	a, err := kube.Start(ctx, harness.Panicking{}, kube.Config{
 		Program: program, Dir: dir, Port: port, Advertise: "192.0.2.1",
 		Storage: []string{"https://" + strings.Join(endpoints, ",https://")},
 		Flags: []string{
@@ -114,7 +115,7 @@ func (s *session) compareAPIFailover(ctx context.Context, beds testbeds) error {
 	servers, pod := map[string][]*apiServer{}, `,"spec":`+podSpec("1")
 	for name, b := range beds {
 		for range 2 {
-			a, err := b.startAPIServer(ctx, b.Endpoints())
+			a, err := b.startAPIServer(ctx, b.Addresses())
 			if err != nil {
 				return err
 			}
@@ -246,7 +247,7 @@ func (b *testbed) measureAPIStartup(ctx context.Context, pods int) (time.Duratio
 		return 0, err
 	}
 	began := time.Now()
-	a, err := b.startAPIServer(ctx, b.Endpoints())
+	a, err := b.startAPIServer(ctx, b.Addresses())
 	if err != nil {
 		return 0, err
 	}

@@ -79,7 +79,7 @@ func (b *testbed) stressMemory(ctx context.Context, p *progress) error {
 	defer leader.Close()
 	voters := *b.Cluster // the workload must not use the learner
 	voters.Members = slices.Clone(b.Members)
-	loaded := &testbed{Cluster: &voters, Certificates: b.Certificates, dial: b.dial}
+	loaded := &testbed{Cluster: &voters, dial: b.dial}
 	operations := map[string]func(context.Context, *grpc.ClientConn) error{
 		"snapshot transfer": b.addLearner, "backup": readBackup, "list": listObjects,
 	}
@@ -111,14 +111,15 @@ func (b *testbed) stressMemory(ctx context.Context, p *progress) error {
 
 // addLearner adds a member and waits until it has installed a snapshot and is ready.
 func (b *testbed) addLearner(ctx context.Context, leader *grpc.ClientConn) error {
-	m, err := b.Add(b.Members)
+	m, err := b.ConfigureJoiner(b.Members...)
 	if err != nil {
 		return err
 	}
 	_, err = pb.NewClusterClient(leader).MemberAdd(ctx,
-		&pb.MemberAddRequest{PeerURLs: []string{"https://" + m.Peer}, IsLearner: true})
+		&pb.MemberAddRequest{PeerURLs: []string{m.PeerURL()}, IsLearner: true})
 	if err == nil {
-		err = b.startMember(len(b.Members) - 1)
+		b.Members = append(b.Members, m)
+		err = m.Start()
 	}
 	if err == nil {
 		err = m.Ready(ctx)

@@ -46,7 +46,7 @@ func (s *session) startTenancy(ctx context.Context, sub subject, count int) (*te
 		}
 		t.beds = append(t.beds, c)
 		if sub.name != kvorumName {
-			t.endpoints = append(t.endpoints, c.Endpoints())
+			t.endpoints = append(t.endpoints, c.Addresses())
 		}
 	}
 	if sub.name == kvorumName {
@@ -56,7 +56,7 @@ func (s *session) startTenancy(ctx context.Context, sub subject, count int) (*te
 }
 
 func (t *tenancy) createLogical(ctx context.Context, count int) error {
-	root, err := client.Open(client.Config{Endpoints: t.beds[0].Endpoints()})
+	root, err := client.Open(client.Config{Endpoints: t.beds[0].Addresses()})
 	if err != nil {
 		return err
 	}

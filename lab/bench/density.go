@@ -7,6 +7,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 const (
@@ -56,7 +57,7 @@ func measureDensity(ctx context.Context, s *session) error {
 
 // busiestMember returns the highest use of any member during a period.
 func busiestMember(
-	ctx context.Context, all []*procs.Member, period time.Duration,
+	ctx context.Context, all []*harness.Member, period time.Duration,
 ) (cpuPercent, memoryMiB float64, err error) {
 	before := make([]procs.Usage, len(all))
 	for i, m := range all {

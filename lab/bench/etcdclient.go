@@ -13,7 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/hammer"
 	"github.com/kvorum/kvorum/internal/hammer/kubeload"
-	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // podBytes is the size of a pod, and podPrefix the prefix of all pods.
@@ -38,7 +38,7 @@ func (b *testbed) connect(ctx context.Context) (all etcdClients, err error) {
 	return all, nil
 }
 
-func (b *testbed) connectTo(ctx context.Context, m *procs.Member) (*clientv3.Client, error) {
+func (b *testbed) connectTo(ctx context.Context, m *harness.Member) (*clientv3.Client, error) {
 	return clientv3.New(clientv3.Config{
 		Endpoints: []string{m.Client}, TLS: b.TLS, Context: ctx, Logger: zap.NewNop(),
 	})
@@ -84,7 +84,7 @@ func (v *objectValues) next(size int) string {
 }
 
 // writtenBytes returns the number of bytes that the members have written to their disks.
-func writtenBytes(members ...*procs.Member) (sum float64, err error) {
+func writtenBytes(members ...*harness.Member) (sum float64, err error) {
 	for _, m := range members {
 		p, err := procfs.NewProc(m.PID())
 		if err != nil {
@@ -101,7 +101,7 @@ func writtenBytes(members ...*procs.Member) (sum float64, err error) {
 
 // withFlags returns the subject with further flags. Those of --kvorum-flag take precedence.
 func withFlags(sub subject, flags ...string) subject {
-	sub.system.Extra = slices.Concat(flags, sub.system.Extra)
+	sub.system.Flags = slices.Concat(flags, sub.system.Flags)
 	return sub
 }
 

@@ -45,7 +45,7 @@ func gather(ctx context.Context, t *tools, dir string, now time.Time) (facts, er
 	f := facts{
 		Date: now.UTC().Format("2006-01-02"), CPU: cpuModel(), Cores: runtime.NumCPU(),
 		Fsync: "on (the default of both)",
-		Go:    goVersion(ctx), Etcd: etcdVersion(ctx, t.peer.system.Command[0]),
+		Go:    goVersion(ctx), Etcd: etcdVersion(ctx, t.peer.system.Program[0]),
 	}
 	f.MemoryMiB, f.Kernel = memoryMiB(), readFirstLine("/proc/sys/kernel/osrelease")
 	f.FileSystem = fileSystem(dir)
@@ -54,7 +54,7 @@ func gather(ctx context.Context, t *tools, dir string, now time.Time) (facts, er
 		return f, err
 	}
 	f.Commit = commit(ctx, repo)
-	f.Version = kvorumVersion(ctx, t.subject.system.Command[0])
+	f.Version = kvorumVersion(ctx, t.subject.system.Program[0])
 	f.Sync, err = syncTime(dir)
 	return f, err
 }

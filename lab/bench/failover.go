@@ -83,7 +83,7 @@ func (b *testbed) killLeader(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 	var survivors []pb.KVClient
-	for _, address := range slices.Delete(b.Endpoints(), leader, leader+1) {
+	for _, address := range slices.Delete(b.Addresses(), leader, leader+1) {
 		conn, err := dial(address, b.dialOptions()...)
 		if err != nil {
 			return 0, err

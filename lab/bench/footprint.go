@@ -12,8 +12,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // anonInterval is the time between two samples of anonymous memory. The kernel records no peak.
@@ -21,7 +21,7 @@ const anonInterval = 20 * time.Millisecond
 
 // watchAnon samples the anonymous memory (RssAnon) of the running members until stop is called.
 // stop returns each member's peak in bytes, and fails if a member was never sampled.
-func watchAnon(c *procs.Cluster) (stop func() ([]int64, error)) {
+func watchAnon(c *harness.Cluster) (stop func() ([]int64, error)) {
 	watched := slices.Clone(c.Members)
 	peaks := make([]int64, len(watched))
 	read := func() {
@@ -116,11 +116,11 @@ func (f footprint) load(ctx context.Context, b *testbed, duration time.Duration)
 	if f.kubernetes {
 		otherKeys := func(n int) []byte { return keys(n + f.keys/2) }
 		next = alternating(next, getRequests(otherKeys, f.size, false))
-		for _, endpoint := range b.Endpoints() {
+		for _, endpoint := range b.Addresses() {
 			watchers.Go(func() { fail(b.watchObjects(ctx, endpoint)) })
 		}
 	}
-	g, err := b.newGenerator(ctx, b.Endpoints(), latencyConns)
+	g, err := b.newGenerator(ctx, b.Addresses(), latencyConns)
 	if err != nil {
 		return err
 	}

@@ -80,7 +80,7 @@ func (s *session) runScenarios(
 	beds := make([]*testbed, len(subjects))
 	for i, sub := range subjects {
 		if sub.name == kvorumName && limitMiB > 0 { // the default in such a container
-			sub.system.Extra = append(slices.Clone(sub.system.Extra),
+			sub.system.Flags = append(slices.Clone(sub.system.Flags),
 				fmt.Sprintf("--memory-budget=%dMiB", limitMiB*9/10))
 		}
 		if beds[i], err = s.start(ctx, sub, conditions{}); err != nil {
@@ -116,7 +116,7 @@ func measureMixes(ctx context.Context, s *session) error {
 		return errNeedsBoth
 	}
 	off := subject{unprotectedName, s.tools.subject.system}
-	off.system.Extra = []string{"--fair-scheduling=false", "--memory-budget=off"}
+	off.system.Flags = []string{"--fair-scheduling=false", "--memory-budget=off"}
 	var harm, failed float64
 	costs := map[bool][]float64{} // by whether the mix takes over a quarter of the CPUs
 	for seed, end := s.firstSeed, s.firstSeed+s.mixes; seed < end; {

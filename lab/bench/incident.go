@@ -61,7 +61,7 @@ func (i *incident) run(ctx context.Context) (err error) {
 		return err
 	}
 	defer i.close()
-	i.client, err = clientv3.New(clientv3.Config{Endpoints: i.Endpoints(), Logger: zap.NewNop()})
+	i.client, err = clientv3.New(clientv3.Config{Endpoints: i.Addresses(), Logger: zap.NewNop()})
 	if err != nil {
 		return err
 	}

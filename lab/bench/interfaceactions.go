@@ -183,7 +183,7 @@ func (s *side) command(program string, args []string) action {
 		// Kvorum reads ETCDCTL_ENDPOINTS too. An inherited variable could select another cluster.
 		cmd.Env = []string{
 			"PATH=" + os.Getenv("PATH"), "HOME=" + s.dir, "TMPDIR=" + s.dir,
-			"ETCDCTL_ENDPOINTS=" + strings.Join(s.Endpoints(), ","),
+			"ETCDCTL_ENDPOINTS=" + strings.Join(s.Addresses(), ","),
 			"KVORUM_TIMEOUT=" + actionTimeout.String(),
 		}
 		// A candidate resigns at an interrupt, so that the next one does not wait for its lease.

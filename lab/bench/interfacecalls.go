@@ -15,8 +15,8 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	clientsession "github.com/kvorum/kvorum/client/session"
-	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // interfaceCall is an action in Go. Its result is the action's output.
@@ -83,7 +83,7 @@ func clientv3Range(variable string, limit int64) interfaceCall {
 }
 
 func (s *side) clientConnect(ctx context.Context) (any, error) {
-	c, err := client.Open(client.Config{Endpoints: s.Endpoints()})
+	c, err := client.Open(client.Config{Endpoints: s.Addresses()})
 	if err != nil {
 		return nil, err
 	}
@@ -195,8 +195,10 @@ func (s *side) deploy(ctx context.Context) (any, error) {
 }
 
 // configureRestored sets $restored to the flags with which a restore creates the extra member.
-func (s *side) configureRestored(context.Context) (any, error) {
-	cluster, err := procs.New(procs.Config{System: s.System, Size: 1, Dir: s.workDir()})
+func (s *side) configureRestored(ctx context.Context) (any, error) {
+	cluster, err := harness.Configure(ctx, s.workDir(), harness.Config{
+		Program: s.Program, Flags: s.Flags, Size: 1,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -229,12 +231,10 @@ func (s *side) awaitPeers(ctx context.Context) (any, error) {
 }
 
 func (s *side) configureLearner(context.Context) (_ any, err error) {
-	voters := s.Members
-	s.extra, err = s.Add(voters)
+	s.extra, err = s.ConfigureJoiner(s.Members...)
 	if err != nil {
 		return nil, err
 	}
-	s.Members = voters // The learner exits when it is removed.
 	s.set("learner", s.extra.Name)
 	s.set("peer", "http://"+s.extra.Peer)
 	s.set("oldPeer", "http://"+s.extra.Client) // a port that no other process uses
@@ -285,7 +285,7 @@ func (s *side) login(ctx context.Context) (any, error) {
 
 func (s *side) connectAs(user string) (*clientv3.Client, error) {
 	c, err := clientv3.New(clientv3.Config{
-		Endpoints: s.Endpoints(), Username: user, Password: userPassword, Logger: zap.NewNop(),
+		Endpoints: s.Addresses(), Username: user, Password: userPassword, Logger: zap.NewNop(),
 	})
 	if err == nil {
 		s.cleanups = append(s.cleanups, c.Close)

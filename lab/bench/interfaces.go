@@ -132,7 +132,7 @@ func (b *interfaceBench) findPrograms(ctx context.Context) error {
 		return err
 	}
 	b.programs = map[string]string{
-		"kvorum": b.tools.subject.system.Command[0], "kvorumctl": kvorumctl,
+		"kvorum": b.tools.subject.system.Program[0], "kvorumctl": kvorumctl,
 		"etcdctl": etcdctl, "etcdutl": etcdutl,
 	}
 	if b.rows != nil {

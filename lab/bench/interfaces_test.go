@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // TestInterfaceRows checks that each row has a name of its own, and runs something that exists.
@@ -73,7 +74,9 @@ func stubSide(t *testing.T, name string) *side {
 		_, _ = io.Copy(w, r.Body)
 	}))
 	t.Cleanup(server.Close)
-	cluster := &procs.Cluster{Members: []*procs.Member{{Client: server.Listener.Addr().String()}}}
+	cluster := &harness.Cluster{Members: []*harness.Member{
+		{Member: &procs.Member{Client: server.Listener.Addr().String()}},
+	}}
 	return &side{
 		testbed: &testbed{Cluster: cluster, dir: t.TempDir()}, name: name, http: server.Client(),
 		programs: map[string]string{"sh": "/bin/sh"},

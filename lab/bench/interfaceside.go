@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // The prefix of all keys of a smallKeys, and that of the keys that a deploy overwrites.
@@ -32,7 +33,7 @@ type side struct {
 	client   *client.Client
 	clientv3 *clientv3.Client
 	// extra is a restored member or a learner. It runs until the end of the round.
-	extra *procs.Member
+	extra *harness.Member
 	// deployed is the first revision of the latest deploy.
 	deployed int64
 	// root changes the role of the user who holds the watches.
@@ -53,7 +54,7 @@ func (b *interfaceBench) startSide(
 		if err := os.MkdirAll(archive, 0o700); err != nil {
 			return nil, err
 		}
-		sub.system.Extra = append(sub.system.Extra, "--archive="+archive)
+		sub.system.Flags = append(sub.system.Flags, "--archive="+archive)
 		s.set("archive", archive)
 	}
 	s.testbed, err = b.start(ctx, sub, conditions{oneMember: section != clusterSection})
@@ -76,7 +77,7 @@ func (s *side) connectAndFill(ctx context.Context, size smallKeys) (err error) {
 	s.http = &http.Client{
 		Transport: &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true},
 	}
-	s.client, err = client.Open(client.Config{Endpoints: s.Endpoints()})
+	s.client, err = client.Open(client.Config{Endpoints: s.Addresses()})
 	if err != nil {
 		return err
 	}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/kvorum/kvorum/hammer"
 	"github.com/kvorum/kvorum/internal/hammer/kubeload"
-	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // Parameters of the benchmark of one member with many pods.
@@ -42,7 +42,7 @@ const (
 type largeStore struct {
 	*session
 	bed    *testbed
-	member *procs.Member
+	member *harness.Member
 	kv     pb.KVClient
 	pods   int
 }
@@ -63,7 +63,7 @@ func runLarge(
 		return err
 	}
 	defer c.stop()
-	conn, err := dial(c.Endpoints()[0])
+	conn, err := dial(c.Addresses()[0])
 	if err != nil {
 		return err
 	}
@@ -119,12 +119,12 @@ func (l largeStore) reportPeak(when string) error {
 }
 
 // timesLogged reads the whole log, because warnings about slow requests soon displace LogTail.
-func timesLogged(m *procs.Member, text string) int {
+func timesLogged(m *harness.Member, text string) int {
 	log, _ := os.ReadFile(m.Log) // a missing log makes the caller's wait fail
 	return strings.Count(string(log), text)
 }
 
-func hasCompacted(m *procs.Member) bool { return timesLogged(m, compactionFinished) > 0 }
+func hasCompacted(m *harness.Member) bool { return timesLogged(m, compactionFinished) > 0 }
 
 func podKey(n int) []byte { return kubeload.AppendPodName([]byte(podPrefix), n, 0) }
 

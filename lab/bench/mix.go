@@ -44,7 +44,7 @@ func (s *session) prepareMix(ctx context.Context, name string, b *testbed) (*mix
 	// Each API server is beside one member, as with kubeadm.
 	var conns []*client.Client
 	var watched []*grpc.ClientConn
-	for _, endpoint := range b.Endpoints() {
+	for _, endpoint := range b.Addresses() {
 		cfg := client.Config{Endpoints: []string{endpoint}, TLS: b.TLS}
 		conn, err := client.Open(cfg)
 		if err != nil {

@@ -386,7 +386,7 @@ func (s *session) prepare(ctx context.Context) (err error) {
 	if s.disk.best, err = s.disk.probe(); err != nil { // before a load can use up the burst
 		return fmt.Errorf("failed to probe the disk: %w", err)
 	}
-	s.tools.subject.system.Extra = s.kvorumFlags
+	s.tools.subject.system.Flags = s.kvorumFlags
 	s.subjects = slices.DeleteFunc(s.tools.subjects(), func(sub subject) bool {
 		return !slices.Contains(s.systems, sub.name)
 	})

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
 	"sync"
 	"time"
 
@@ -288,10 +287,11 @@ func (r *recovery) swapLast(ctx context.Context) error {
 	if err := errors.Join(err, os.RemoveAll(old.Dir)); err != nil {
 		return err
 	}
-	added, err := r.Add(slices.Clone(r.Members[:members-1]))
+	added, err := r.ConfigureJoiner(r.Members[:members-1]...)
 	if err != nil {
 		return err
 	}
+	r.Members = append(r.Members, added)
 	return reconfigure(ctx, func() error {
 		_, err := client.MemberAdd(ctx, []string{"http://" + added.Peer})
 		return err

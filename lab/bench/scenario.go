@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/hammer"
-	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/lab/harness"
 	"github.com/kvorum/kvorum/lab/load/rpc"
 )
 
@@ -104,7 +104,7 @@ func (s scenario) run(ctx context.Context, b *testbed, number int) (scenarioResu
 }
 
 // stall stops a member repeatedly, as a busy machine would, until ctx is done.
-func stall(ctx context.Context, m *procs.Member) (err error) {
+func stall(ctx context.Context, m *harness.Member) (err error) {
 	for pause := jitterStall; err == nil && wait.For(ctx, pause); pause = jitterPause {
 		for range jitterStalls {
 			err = errors.Join(err, m.Pause())

@@ -8,8 +8,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/lab/bench/search"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // Metrics of the search.
@@ -111,7 +111,7 @@ func (s *session) runShape(
 	ctx context.Context, shape search.Shape, rows []string, run int,
 ) (search.Results, error) {
 	return search.Run(ctx, search.Config{
-		Systems: [2]procs.System{s.tools.subject.system, s.tools.peer.system}, Shape: shape,
+		Systems: [2]harness.Config{s.tools.subject.system, s.tools.peer.system}, Shape: shape,
 		Rows: rows, Budget: s.rowDuration, First: run % 2, Dir: s.partDir(), Logf: s.progress.step,
 	})
 }

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/lab/harness"
 	"github.com/kvorum/kvorum/lab/harness/programs"
 )
 
@@ -19,7 +19,7 @@ const members = 3
 // subject is a system under comparison: its name in the tables and how to start it.
 type subject struct {
 	name   string
-	system procs.System
+	system harness.Config
 }
 
 // Names of the two systems in the results. With --self, a second etcd runs as kvorumName.
@@ -45,8 +45,8 @@ func prepare(ctx context.Context, self bool, progress *progress) (*tools, error)
 	if err != nil {
 		return nil, err
 	}
-	t.peer = subject{etcdName, procs.Etcd(etcd)}
-	t.subject = subject{kvorumName, procs.Etcd(etcd)}
+	t.peer = subject{etcdName, harness.Config{Program: []string{etcd}}}
+	t.subject = subject{kvorumName, harness.Config{Program: []string{etcd}}}
 	if !self {
 		progress.step("building kvorum")
 		b.Tags = "grpcnotrace" // as in the Makefile; a smaller program starts faster
@@ -54,10 +54,10 @@ func prepare(ctx context.Context, self bool, progress *progress) (*tools, error)
 		if err != nil {
 			return nil, err
 		}
-		t.subject = subject{kvorumName, procs.Kvorum(kvorum)}
+		t.subject = subject{kvorumName, harness.Config{Program: []string{kvorum, "serve"}}}
 	}
 	for _, s := range t.subjects() {
-		if err := evict(s.system.Command[0]); err != nil {
+		if err := evict(s.system.Program[0]); err != nil {
 			return nil, fmt.Errorf("failed to evict %s from the page cache: %w", s.name, err)
 		}
 	}

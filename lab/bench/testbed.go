@@ -6,13 +6,11 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
-	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/util/wait"
 	"github.com/kvorum/kvorum/lab/faults"
 	"github.com/kvorum/kvorum/lab/harness"
@@ -33,8 +31,7 @@ type conditions struct {
 
 // testbed is a running cluster under given conditions.
 type testbed struct {
-	*procs.Cluster
-	harness.Certificates
+	*harness.Cluster
 	dir string
 	// dial connects to a member. With a network delay, nothing else can reach the members.
 	dial    rpc.DialFunc
@@ -44,15 +41,12 @@ type testbed struct {
 
 // start starts a fresh cluster and waits until it is ready. The caller must stop it.
 func (s *session) start(ctx context.Context, sub subject, c conditions) (*testbed, error) {
-	dir, err := os.MkdirTemp(s.dir, sub.system.Name+"-")
+	dir, err := os.MkdirTemp(s.dir, sub.name+"-")
 	if err != nil {
 		return nil, err
 	}
 	b := &testbed{dir: dir, dial: rpc.From(nil)}
-	if err = b.launch(sub, c); err == nil {
-		err = b.Ready(ctx)
-	}
-	if err != nil {
+	if err := b.launch(ctx, sub, c); err != nil {
 		b.stop()
 		return nil, fmt.Errorf("failed to start %s: %w", sub.name, err)
 	}
@@ -91,62 +85,33 @@ func (beds testbeds) stop() {
 	}
 }
 
-func (b *testbed) launch(sub subject, c conditions) (err error) {
-	cfg := procs.Config{Size: members, Dir: b.dir}
+func (b *testbed) launch(ctx context.Context, sub subject, c conditions) (err error) {
+	cfg := sub.system
+	cfg.Size, cfg.SeparateHosts = members, c.separateHosts
 	if c.oneMember {
 		cfg.Size = 1
 	}
-	if c.separateHosts {
-		if cfg.Addresses, err = procs.HostAddresses(cfg.Size); err != nil {
-			return err
-		}
+	if c.tls {
+		cfg.Security = harness.MutualTLS
 	}
-	var hosts []string
 	if c.rtt > 0 {
 		if b.network, err = faults.NewSwitch(cfg.Size, 0); err != nil {
 			return err
 		}
 		b.network.Set(faults.LinkFaults{DelayLeast: c.rtt / 2, DelayMost: c.rtt / 2})
-		b.dial = b.network.Dial
-		for i := range cfg.Size {
-			hosts = append(hosts, b.network.Address(i))
-			cfg.Addresses = append(cfg.Addresses, hosts[i]+":2379", hosts[i]+":2380")
-		}
+		cfg.Network, b.dial = b.network, b.network.Dial
 	}
-	if c.tls {
-		var flags []string
-		b.Certificates, flags = harness.MutualTLS.Issue(panicking{}, b.dir, hosts...)
-		sub = withFlags(sub, flags...)
-	}
-	cfg.System = sub.system
-	if b.Cluster, err = procs.New(cfg); err != nil {
+	if b.Cluster, err = harness.Configure(ctx, b.dir, cfg); err != nil {
 		return err
 	}
-	for i, m := range b.Members {
+	for _, m := range b.Members {
 		if c.sync > 0 {
 			if err := b.slowSyncs(m.Dir, c.sync); err != nil {
 				return err
 			}
 		}
-		if err := b.startMember(i); err != nil {
-			return err
-		}
 	}
-	return nil
-}
-
-// startMember starts a member for the first time.
-func (b *testbed) startMember(i int) error {
-	m := b.Members[i]
-	if b.TLS != nil {
-		for n, flag := range m.Command {
-			m.Command[n] = strings.ReplaceAll(flag, "=http://", "=https://")
-		}
-	}
-	if b.network == nil {
-		return m.Start()
-	}
-	return b.network.Within(i, func() error { return m.Start() })
+	return b.Launch(ctx)
 }
 
 // slowSyncs mounts a disk at dir whose syncs take longer.
@@ -164,16 +129,10 @@ func (b *testbed) slowSyncs(dir string, added time.Duration) error {
 	return nil
 }
 
-// panicking implements certtest.T. Certificates fail only if the new directory is not writable.
-type panicking struct{}
-
-func (panicking) Helper()           {}
-func (panicking) Fatal(args ...any) { panic(fmt.Sprint(args...)) }
-
 // stop kills the cluster and deletes its data.
 func (b *testbed) stop() {
 	if b.Cluster != nil {
-		b.Kill()
+		b.KillAll()
 	}
 	for _, disk := range b.disks {
 		_ = disk.Close() // A remaining mount fails the removal of the session's directory.
@@ -196,12 +155,12 @@ func (b *testbed) dialOptions() []grpc.DialOption {
 // leaderFirst returns the client addresses, starting with the leader's.
 func (b *testbed) leaderFirst(ctx context.Context) ([]string, error) {
 	leader, err := b.findLeader(ctx)
-	return slices.Concat(b.Endpoints()[leader:], b.Endpoints()[:leader]), err
+	return slices.Concat(b.Addresses()[leader:], b.Addresses()[:leader]), err
 }
 
 // fill writes each of count keys once.
 func (b *testbed) fill(ctx context.Context, clients, count, size int) error {
-	g, err := b.newGenerator(ctx, b.Endpoints(), members)
+	g, err := b.newGenerator(ctx, b.Addresses(), members)
 	if err != nil {
 		return err
 	}

@@ -59,7 +59,7 @@ type toolReport struct{ perSecond, p99Millis float64 }
 func (b *testbed) runToolPut(ctx context.Context, tool string, total int) (toolReport, error) {
 	ctx, cancel := context.WithTimeout(ctx, runTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, tool, "put", "--endpoints="+strings.Join(b.Endpoints(), ","),
+	cmd := exec.CommandContext(ctx, tool, "put", "--endpoints="+strings.Join(b.Addresses(), ","),
 		fmt.Sprint("--conns=", manyConns), fmt.Sprint("--clients=", manyClients),
 		fmt.Sprint("--key-size=", keySize), fmt.Sprint("--val-size=", valueSize),
 		"--sequential-keys", fmt.Sprint("--key-space-size=", keySpace),

@@ -44,7 +44,7 @@ func measureUndo(ctx context.Context, s *session) error {
 	}
 	defer bed.stop()
 	u := &undoBench{
-		session: s, bed: bed, binary: sub.system.Command[0],
+		session: s, bed: bed, binary: sub.system.Program[0],
 		title: "undo 1000 keys among " + withCommas(fmt.Sprint(keys.count)),
 	}
 	s.progress.step("%s: writing %d keys", s.part, keys.count)

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 const (
@@ -24,8 +24,9 @@ const (
 
 // Config describes the cluster to start.
 type Config struct {
-	System procs.System
-	Size   int
+	// Program and Flags are those of harness.Config.
+	Program, Flags []string
+	Size           int
 	// Seed determines which packets the network faults affect.
 	Seed uint64
 	// Power enables power cuts, which require volumes that take a moment to create.
@@ -36,7 +37,7 @@ type Config struct {
 type Lab struct {
 	dir     string
 	lock    closer
-	cluster *procs.Cluster
+	cluster *harness.Cluster
 	network network // nil if network namespaces are unavailable
 	disks   []storage
 	proxies []*Proxy
@@ -56,11 +57,7 @@ type closer interface{ Close() error }
 
 // network connects the members of a lab.
 type network interface {
-	// Address returns a member's IP address, and Dial connects to it.
-	Address(member int) string
-	Dial(ctx context.Context, address string) (net.Conn, error)
-	// Within runs f in a member's network namespace. Processes that f starts stay there.
-	Within(member int, f func() error) error
+	harness.Network
 	// Break applies a fault to a member's packets. The action "" clears it.
 	Break(member int, action string)
 	Close()
@@ -101,28 +98,20 @@ func Start(ctx context.Context, cfg Config) (l *Lab, err error) {
 }
 
 func (l *Lab) start(ctx context.Context, cfg Config) error {
-	laid := procs.Config{System: cfg.System, Size: cfg.Size, Dir: l.dir}
+	laid := harness.Config{Program: cfg.Program, Flags: cfg.Flags, Size: cfg.Size, MayExit: true}
 	n, err := newNetwork(cfg.Size, cfg.Seed)
 	if l.missing[ofNetwork] = err; err == nil {
-		l.network = n
-		for m := range cfg.Size {
-			laid.Addresses = append(laid.Addresses, n.Address(m)+":2379", n.Address(m)+":2380")
-		}
+		l.network, laid.Network = n, n
 	}
 	if cfg.Size == 1 && err == nil {
 		l.missing[ofNetwork] = errSingleMember
 	}
-	if l.cluster, err = procs.New(laid); err != nil {
+	if l.cluster, err = harness.Configure(ctx, l.dir, laid); err != nil {
 		return err
 	}
 	l.makeDisks(cfg.Power)
-	for m := range l.cluster.Members {
-		if err := l.startMember(m); err != nil {
-			return err
-		}
-	}
 	began := time.Now()
-	if err := l.cluster.Ready(ctx); err != nil {
+	if err := l.cluster.Launch(ctx); err != nil {
 		return err
 	}
 	l.readyTimeout = max(minReadyTimeout, readyTimeoutFactor*time.Since(began))
@@ -166,16 +155,13 @@ func (l *Lab) makeDisks(power bool) {
 
 func (l *Lab) startMember(m int) error {
 	delete(l.mayExit, m)
-	if l.network == nil {
-		return l.cluster.Members[m].Start()
-	}
-	return l.network.Within(m, func() error { return l.cluster.Members[m].Start() })
+	return l.cluster.Members[m].Start()
 }
 
 // Endpoints returns the client addresses in member order.
 func (l *Lab) Endpoints() []string {
 	if l.network == nil {
-		return l.cluster.Endpoints()
+		return l.cluster.Addresses()
 	}
 	var all []string
 	for _, d := range l.proxies {
@@ -227,7 +213,7 @@ func (l *Lab) end(disk func(storage) error) error {
 		for m := range l.disks { // a process that is blocked on a disk cannot exit
 			l.disks[m].Break("")
 		}
-		l.cluster.Kill()
+		l.cluster.KillAll()
 	}
 	var errs []error
 	for _, d := range l.disks {

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/hammer/runner"
-	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 )
 
 // serverVariable makes the test binary act as a server.
@@ -71,7 +70,7 @@ func startSome(t *testing.T, size int, power bool) *Lab {
 	t.Setenv(serverVariable, "yes")
 	t.Setenv("TMPDIR", t.TempDir())
 	l, err := Start(t.Context(), Config{
-		System: procs.System{Name: "server", Command: []string{os.Args[0]}}, Size: size, Seed: 1,
+		Program: []string{os.Args[0]}, Size: size, Seed: 1,
 		Power: power,
 	})
 	if err != nil {

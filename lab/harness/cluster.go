@@ -1,13 +1,10 @@
 package harness
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -46,7 +43,8 @@ type Config struct {
 // Network is a set of network namespaces, such as faults.Hosts.
 type Network interface {
 	Address(host int) string
-	Namespace(host int) string
+	// Within runs f in a host's namespace. Processes that f starts stay there.
+	Within(host int, f func() error) error
 	Dial(ctx context.Context, address string) (net.Conn, error)
 }
 
@@ -80,26 +78,12 @@ func NewCluster(t testing.TB, cfg Config) *Cluster {
 	if cfg.Program == nil {
 		cfg.Program = []string{Program(t, "kvorum"), "serve"}
 	}
-	if cfg.Args == nil {
-		cfg.Args = (*Member).EtcdArgs
-	}
-	cfg.Poll = cmp.Or(cfg.Poll, DefaultPoll)
 	dir, err := os.MkdirTemp("", "kvorum-")
 	Must(t, err)
-	c := &Cluster{Config: cfg, T: t, Dir: dir}
-	c.Ctx, c.abort = context.WithCancelCause(t.Context())
+	c, err := Configure(t.Context(), dir, cfg)
+	Must(t, err)
+	c.T = t
 	t.Cleanup(c.close)
-	if cfg.Security != Plaintext {
-		var flags []string
-		c.Certificates, flags = cfg.Security.Issue(t, dir)
-		c.Flags = append(flags, c.Flags...)
-	}
-	for range cfg.Size {
-		c.Members = append(c.Members, c.NewMember())
-	}
-	for _, m := range c.Members {
-		m.Initial = slices.Clone(c.Members)
-	}
 	return c
 }
 
@@ -115,38 +99,16 @@ func StartCluster(t testing.TB, cfg Config) *Cluster {
 // the member to Members.
 func (c *Cluster) NewMember() *Member {
 	c.T.Helper()
-	i := len(c.Created)
-	name := fmt.Sprint("m", i+1)
-	m := &Member{Cluster: c, Program: slices.Clone(c.Program), Flags: slices.Clone(c.Flags)}
-	m.Member = &procs.Member{
-		Name: name, Dir: filepath.Join(c.Dir, name+".data"), Log: filepath.Join(c.Dir, name+".log"),
-		Env: slices.Clone(c.Env), Died: func(err error) {
-			if !m.MayExit.Load() {
-				c.abort(fmt.Errorf("%s %w: %v: %s", m.Name, errExited, err, m.LastLine()))
-			}
-		},
-	}
-	m.MayExit.Store(c.MayExit)
-	if c.Network != nil {
-		m.Client, m.Peer = c.Network.Address(i)+":2379", c.Network.Address(i)+":2380"
-		m.Prefix, m.Dial = []string{"ip", "netns", "exec", c.Network.Namespace(i)}, c.Network.Dial
-	} else {
-		host := "127.0.0.1"
-		if c.SeparateHosts {
-			host = fmt.Sprint("127.0.0.", i+1)
-		}
-		m.Client, m.Peer = host+":"+Port(c.T), host+":"+Port(c.T)
-	}
-	c.Created = append(c.Created, m)
+	m, err := c.addMember()
+	Must(c.T, err)
 	return m
 }
 
 // NewJoiner is like NewMember, with the flags that "member add" prints for a cluster of others.
 func (c *Cluster) NewJoiner(others ...*Member) *Member {
 	c.T.Helper()
-	m := c.NewMember()
-	m.Initial = append(slices.Clone(others), m)
-	m.Flags = append(m.Flags, "--initial-cluster-state=existing")
+	m, err := c.ConfigureJoiner(others...)
+	Must(c.T, err)
 	return m
 }
 

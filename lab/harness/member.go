@@ -34,6 +34,7 @@ type Member struct {
 	// MayExit allows the process to exit on its own. Otherwise, that fails the test.
 	MayExit atomic.Bool
 
+	host     int // the index in Config.Network
 	logStart int // the size of the log at the last call of MarkLog
 
 	mu        sync.Mutex
@@ -70,6 +71,9 @@ func (m *Member) EtcdArgs() []string {
 // Start starts the process without waiting for it. The flags apply to this start only.
 func (m *Member) Start(flags ...string) error {
 	m.Command = slices.Concat(m.Prefix, m.Program, m.Cluster.Args(m), m.Flags)
+	if network := m.Cluster.Network; network != nil {
+		return network.Within(m.host, func() error { return m.Member.Start(flags...) })
+	}
 	return m.Member.Start(flags...)
 }
 

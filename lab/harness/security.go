@@ -24,7 +24,7 @@ const (
 	MutualTLS
 )
 
-// certifiedHosts is the number of loopback addresses for which the certificate is valid.
+// certifiedHosts is the number of hosts for which the certificate is valid.
 const certifiedHosts = 32
 
 // Certificates is a CA and one certificate, which all members and clients of a cluster present.
@@ -36,13 +36,26 @@ type Certificates struct {
 	TLS *tls.Config
 }
 
-// Issue writes new certificates to dir, and returns them with the members' TLS flags. They are
-// valid on loopback and for the given hosts.
-func (s Security) Issue(t certtest.T, dir string, hosts ...string) (Certificates, []string) {
+// Panicking implements certtest.T without a test. Certificates fail only if their new directory is
+// not writable.
+type Panicking struct{}
+
+// Helper does nothing.
+func (Panicking) Helper() {}
+
+// Fatal panics.
+func (Panicking) Fatal(args ...any) { panic(fmt.Sprint(args...)) }
+
+// secure writes new certificates to Dir, and adds the members' TLS flags.
+func (c *Cluster) secure() {
+	var hosts []string
 	for i := range certifiedHosts {
 		hosts = append(hosts, fmt.Sprint("127.0.0.", i+1))
+		if c.Network != nil {
+			hosts = append(hosts, c.Network.Address(i))
+		}
 	}
-	authority := certtest.NewAuthority(t, dir, "ca")
+	authority := certtest.NewAuthority(Panicking{}, c.Dir, "ca")
 	pair := authority.Issue("member", "member", hosts...)
 	ca, cert, key := authority.File, pair.Cert, pair.Key
 	flags := []string{
@@ -50,15 +63,16 @@ func (s Security) Issue(t certtest.T, dir string, hosts ...string) (Certificates
 		"--peer-key-file=" + key, "--peer-trusted-ca-file=" + ca, "--peer-client-cert-auth",
 	}
 	client := tlsconfig.Options{TrustedCAFile: ca}
-	if s == MutualTLS {
+	if c.Security == MutualTLS {
 		flags = append(flags, "--trusted-ca-file="+ca, "--client-cert-auth")
 		client.CertFile, client.KeyFile = cert, key
 	}
 	config, err := client.Client()
 	if err != nil {
-		t.Fatal(err)
+		panic(err) // the files have just been written
 	}
-	return Certificates{authority, pair, config()}, flags
+	c.Certificates = Certificates{authority, pair, config()}
+	c.Flags = append(flags, c.Flags...)
 }
 
 // EnableAuth adds the user root and enables authentication. New clients then log in as root.

@@ -103,13 +103,11 @@ func (b *safeBuffer) String() string {
 // freeBase returns a base port for a cluster of two nodes.
 func freeBase(t *testing.T) int {
 	t.Helper()
-	c, err := procs.New(procs.Config{
-		System: procs.System{Name: "none", Command: []string{"none"}}, Size: 2, Dir: t.TempDir(),
-	})
+	free, err := procs.FreePorts(4)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, port, err := net.SplitHostPort(c.Members[0].Client)
+	_, port, err := net.SplitHostPort(free[0])
 	if err != nil {
 		t.Fatal(err)
 	}

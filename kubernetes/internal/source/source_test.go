@@ -1,6 +1,7 @@
 package source
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -53,9 +54,16 @@ func TestSourcesMatchTheModel(t *testing.T) {
 	}
 	binary, file := filepath.Join(dir, "kvorum"), filepath.Join(dir, "snapshot.db")
 	run("go", "build", "-C", "../../..", "-o", binary, "./cmd/kvorum")
-	member := must(procs.Start(ctx, procs.Config{System: procs.Kvorum(binary), Size: 1, Dir: dir}))
-	t.Cleanup(member.Kill)
-	config := client.Config{Endpoints: member.Endpoints()}
+	free := must(procs.FreePorts(2))
+	member := &procs.Member{Log: filepath.Join(dir, "log"), Command: []string{
+		binary, "serve", "--listen-client-urls=http://" + free[0],
+		"--advertise-client-urls=http://" + free[0], "--listen-peer-urls=http://" + free[1],
+	}}
+	if err := errors.Join(member.Start(), member.Ready(ctx)); err != nil {
+		t.Fatal(err)
+	}
+	defer member.Kill()
+	config := client.Config{Endpoints: free[:1]}
 	c := must(client.Open(config))
 	defer c.Close()
 

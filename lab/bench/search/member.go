@@ -25,6 +25,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 const (
@@ -62,16 +63,21 @@ type outcome struct {
 	digest digest
 }
 
-func startMember(ctx context.Context, system procs.System, dir string, s Shape) (*member, error) {
+func startMember(ctx context.Context, system harness.Config, dir string, s Shape) (*member, error) {
 	unused, err := procs.FreePorts(1)
 	if err != nil {
 		return nil, err
 	}
-	cluster, err := procs.Start(ctx, procs.Config{System: system, Size: 1, Dir: dir})
+	system.Size = 1
+	cluster, err := harness.Configure(ctx, dir, system)
 	if err != nil {
 		return nil, err
 	}
-	m := newMember(ctx, cluster.Members[0], s)
+	if err := cluster.Launch(ctx); err != nil {
+		cluster.KillAll()
+		return nil, err
+	}
+	m := newMember(ctx, cluster.Members[0].Member, s)
 	_, m.variables["port"], _ = strings.Cut(unused[0], ":")
 	return m, nil
 }

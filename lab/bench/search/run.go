@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // MaxTimeRatio and MaxMemoryRatio are the targets, relative to etcd.
@@ -27,7 +27,7 @@ const suspectFactor = 3
 // Config describes a run.
 type Config struct {
 	// Systems holds Kvorum and then etcd.
-	Systems [2]procs.System
+	Systems [2]harness.Config
 	Shape   Shape
 	// Rows selects the operations that follow the population. If it is empty, all of them run.
 	Rows []string
@@ -94,7 +94,7 @@ func (c Config) measure(o operation, members [2]*member, results Results) error 
 			i := (turn + round + c.First) % len(members)
 			var err error
 			if outcomes[i], err = members[i].run(o, round); err != nil {
-				return fmt.Errorf("%s: %w", c.Systems[i].Name, err)
+				return fmt.Errorf("%s: %w", c.Systems[i].Program[0], err)
 			}
 		}
 		factor := 1

@@ -15,7 +15,6 @@ import (
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
 	"github.com/kvorum/kvorum/internal/hammer/runner"
-	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/util/buildinfo"
 	"github.com/kvorum/kvorum/internal/util/procgroup"
 	"github.com/kvorum/kvorum/internal/util/usage"
@@ -74,11 +73,10 @@ func (h *hammerLab) Start(
 	if h.server == "" {
 		h.server = defaultServer()
 	}
-	system, err := systemOf(ctx, h.server)
+	program, err := programOf(ctx, h.server)
 	if err != nil {
 		return nil, err
 	}
-	system.Extra = strings.Fields(h.memberFlags)
 	removed, err := faults.RemoveStale()
 	for _, dir := range removed {
 		fmt.Fprintf(errOut, "removed %s, which was left behind by a killed run\n", dir)
@@ -87,7 +85,8 @@ func (h *hammerLab) Start(
 		fmt.Fprintf(errOut, "failed to clean up after a killed run: %v\n", err)
 	}
 	l, err := faults.Start(ctx, faults.Config{
-		System: system, Size: h.members, Seed: seed, Power: plan.Uses("power"),
+		Program: program, Flags: strings.Fields(h.memberFlags),
+		Size: h.members, Seed: seed, Power: plan.Uses("power"),
 	})
 	if err != nil {
 		return nil, err
@@ -127,14 +126,14 @@ func defaultServer() string {
 // versionTimeout limits the --version call that identifies the executable.
 const versionTimeout = 10 * time.Second
 
-// systemOf determines whether an executable is kvorum or etcd.
-func systemOf(ctx context.Context, program string) (procs.System, error) {
+// programOf returns the command that starts a member, for an executable of kvorum or etcd.
+func programOf(ctx context.Context, program string) ([]string, error) {
 	path, err := exec.LookPath(program)
 	if err == nil {
 		path, err = filepath.Abs(path) // members run in their own working directories
 	}
 	if err != nil {
-		return procs.System{}, usage.Errorf("no server to run: %v; pass the path of a kvorum or "+
+		return nil, usage.Errorf("no server to run: %v; pass the path of a kvorum or "+
 			"etcd binary, such as --server bin/kvorum", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
@@ -145,14 +144,14 @@ func systemOf(ctx context.Context, program string) (procs.System, error) {
 	err = procgroup.RunBounded(ctx, cmd)
 	switch {
 	case strings.HasPrefix(out.String(), "etcd Version"):
-		return procs.Etcd(path), nil
+		return []string{path}, nil
 	case strings.HasPrefix(out.String(), "kvorum "):
-		return procs.Kvorum(path), nil
+		return []string{path, "serve"}, nil
 	}
 	output, _, _ := strings.Cut(strings.TrimSpace(out.String()), "\n")
 	if err != nil {
 		output = fmt.Sprintf("%s (%v)", output, err)
 	}
-	return procs.System{}, usage.Errorf("--server: %s is neither etcd nor kvorum: `%s --version` "+
+	return nil, usage.Errorf("--server: %s is neither etcd nor kvorum: `%s --version` "+
 		"printed %q", program, program, strings.TrimSpace(output))
 }

@@ -17,23 +17,24 @@ import (
 	"github.com/kvorum/kvorum/internal/util/usage"
 )
 
-// TestSystemOf checks that executables are identified by their --version output.
-func TestSystemOf(t *testing.T) {
+// TestProgramOf checks that executables are identified by their --version output.
+func TestProgramOf(t *testing.T) {
 	dir := t.TempDir()
 	for output, want := range map[string]string{
-		"etcd Version: 3.7.3": "etcd", "kvorum 1.0 (go)": "kvorum", "nginx": "",
+		"etcd Version: 3.7.3": "/program", "kvorum 1.0 (go)": "/program serve", "nginx": "",
 	} {
 		path := filepath.Join(dir, "program")
 		if err := os.WriteFile(path, []byte("#!/bin/sh\necho '"+output+"'\n"), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		system, err := systemOf(t.Context(), path)
-		if system.Name != want || want == "" && (!errors.As(err, new(*usage.Error)) ||
+		line, err := programOf(t.Context(), path)
+		got := strings.TrimPrefix(strings.Join(line, " "), dir)
+		if got != want || want == "" && (!errors.As(err, new(*usage.Error)) ||
 			!strings.Contains(err.Error(), output)) {
-			t.Errorf("%s: %+v, %v", output, system, err)
+			t.Errorf("%s: %+v, %v", output, line, err)
 		}
 	}
-	if _, err := systemOf(t.Context(), filepath.Join(dir, "none")); !errors.As(err,
+	if _, err := programOf(t.Context(), filepath.Join(dir, "none")); !errors.As(err,
 		new(*usage.Error)) {
 		t.Errorf("a missing executable: %v", err)
 	}

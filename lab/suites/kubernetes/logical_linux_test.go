@@ -17,6 +17,7 @@ import (
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // TestLogicalClusters runs two API servers on logical clusters of six machines. One compacts every
@@ -25,14 +26,9 @@ func TestLogicalClusters(t *testing.T) {
 	if *programs == "" {
 		t.Skip("needs kube-apiserver; run make suite NAME=test-kube-logical")
 	}
-	addresses, err := procs.HostAddresses(6)
-	must(t, err)
-	root, err := procs.Start(t.Context(), procs.Config{
-		System: procs.Kvorum(filepath.Join(*bin, "kvorum")), Size: 6, Dir: t.TempDir(),
-		Addresses: addresses,
-	})
-	must(t, err)
-	t.Cleanup(root.Kill)
+	system := kvorumStorage()
+	system.SeparateHosts = true
+	root := startStorage(t, system, 6)
 	moved, movedStore := startTenant(t, root, "moved", "--etcd-compaction-interval=2s")
 	_, otherStore := startTenant(t, root, "other", "--etcd-compaction-interval=0")
 
@@ -102,7 +98,7 @@ func TestLogicalClusters(t *testing.T) {
 // startTenant creates a logical cluster on m1 to m3, and an API server that knows only their
 // addresses. It also returns a client of the cluster.
 func startTenant(
-	t *testing.T, root *procs.Cluster, name string, flags ...string,
+	t *testing.T, root *harness.Cluster, name string, flags ...string,
 ) (*plane, *client.Client) {
 	p := &plane{t: t, dir: t.TempDir()}
 	p.config = p.file("kubeconfig")

@@ -8,7 +8,6 @@ import (
 	"net"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -26,6 +25,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 var etcdBinary = flag.String("etcd", "", "the etcd server that TestRollingMigration replaces")
@@ -44,16 +44,12 @@ func TestRollingMigration(t *testing.T) {
 	}
 	p := &plane{t: t, dir: t.TempDir()}
 	p.config = p.file("kubeconfig")
-	storage, err := procs.Start(t.Context(), procs.Config{
-		System: procs.Etcd(*etcdBinary), Size: 3, Dir: p.file("storage"),
-	})
-	must(t, err)
-	t.Cleanup(storage.Kill)
+	storage := startStorage(t, harness.Config{Program: []string{*etcdBinary}}, 3)
 	free, err := procs.FreePorts(1)
 	must(t, err)
 	_, port, _ := net.SplitHostPort(free[0])
 	// ConfigMaps are served from the watch cache, and Secrets directly from the storage.
-	p.startAPI(storage.Endpoints(), port, "--bind-address=127.0.0.1",
+	p.startAPI(storage.Addresses(), port, "--bind-address=127.0.0.1",
 		"--etcd-compaction-interval=5s", "--watch-cache-sizes=secrets#0")
 	until(t, "the default namespace exists", func(ctx context.Context) bool {
 		_, err := p.client.CoreV1().Namespaces().Get(ctx, "default", meta.GetOptions{})
@@ -76,7 +72,7 @@ func TestRollingMigration(t *testing.T) {
 	for i, m := range storage.Members {
 		w.waitRounds(20)
 		must(t, m.Stop(stepTimeout))
-		m.Command = slices.Concat([]string{kvorum, "etcd"}, m.Command[1:])
+		m.Program = []string{kvorum, "etcd"}
 		must(t, m.Start())
 		phase := `"phase":"following"`
 		if i == len(storage.Members)-1 {

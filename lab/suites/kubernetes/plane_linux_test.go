@@ -16,7 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/clientcmd"
 
-	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/lab/harness"
 	"github.com/kvorum/kvorum/lab/harness/fakekubelet"
 	"github.com/kvorum/kvorum/lab/harness/kube"
 )
@@ -47,13 +47,8 @@ func startPlane(t *testing.T) *plane {
 	p := &plane{t: t, dir: t.TempDir()}
 	p.config = p.file("kubeconfig")
 	must(t, errors.Join(os.Setenv("HOME", p.dir), os.Setenv("KUBECONFIG", p.config)))
-	storage, err := procs.Start(t.Context(), procs.Config{
-		System: procs.Kvorum(filepath.Join(*bin, "kvorum")), Size: 3,
-		Dir: filepath.Join(p.dir, "storage"),
-	})
-	must(t, err)
-	t.Cleanup(storage.Kill)
-	p.startAPI(storage.Endpoints(), apiPort)
+	storage := startStorage(t, kvorumStorage(), 3)
+	p.startAPI(storage.Addresses(), apiPort)
 	p.restrict()
 	p.start("kube-controller-manager", "--controllers=*,-node-lifecycle-controller")
 	p.start("kube-scheduler")
@@ -126,4 +121,17 @@ func (p *plane) command(program string, args []string) (string, error) {
 		err = fmt.Errorf("%s %s: %w: %s", filepath.Base(program), strings.Join(args, " "), err, out)
 	}
 	return string(out), err
+}
+
+// kvorumStorage returns the configuration of a Kvorum cluster for startStorage.
+func kvorumStorage() harness.Config {
+	return harness.Config{Program: []string{filepath.Join(*bin, "kvorum"), "serve"}}
+}
+
+// startStorage starts the cluster in which an API server stores its objects.
+func startStorage(t *testing.T, cfg harness.Config, size int) *harness.Cluster {
+	cfg.Size = size
+	c := harness.NewCluster(t, cfg)
+	c.StartReady(c.Members...)
+	return c
 }

@@ -14,6 +14,7 @@ import (
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 const (
@@ -94,7 +95,7 @@ func TestFullQuota(t *testing.T) {
 // widgets is a control plane with the custom resource Widget.
 type widgets struct {
 	*plane
-	storage  *procs.Cluster
+	storage  *harness.Cluster
 	encoding encoding
 }
 
@@ -104,17 +105,13 @@ func startWidgets(t *testing.T, e encoding, storageFlags ...string) widgets {
 	p.config = p.file("kubeconfig")
 	t.Setenv("KUBECONFIG", p.config)
 	t.Setenv("KUBECACHEDIR", p.file("cache"))
-	system := procs.Kvorum(filepath.Join(*bin, "kvorum"))
-	system.Extra = storageFlags
-	storage, err := procs.Start(t.Context(), procs.Config{
-		System: system, Size: 3, Dir: p.file("storage"),
-	})
-	must(t, err)
-	t.Cleanup(storage.Kill)
+	system := kvorumStorage()
+	system.Flags = storageFlags
+	storage := startStorage(t, system, 3)
 	free, err := procs.FreePorts(1)
 	must(t, err)
 	_, port, _ := net.SplitHostPort(free[0])
-	p.startAPI(storage.Endpoints(), port, flags...)
+	p.startAPI(storage.Addresses(), port, flags...)
 	must(t, os.WriteFile(p.file("crd.yaml"), []byte(widgetDefinition), 0o600))
 	p.mustKubectl("create", "-f", p.file("crd.yaml"))
 	until(t, "widgets are served", func(ctx context.Context) bool {
@@ -252,7 +249,7 @@ func (w widgets) usedBytes() int64 {
 
 func (w widgets) kvorum(args ...string) string {
 	w.t.Helper()
-	args = append(args, "--endpoints", w.storage.Endpoints()[0])
+	args = append(args, "--endpoints", w.storage.Addresses()[0])
 	out, err := w.command(filepath.Join(*bin, "kvorum"), args)
 	must(w.t, err)
 	return out

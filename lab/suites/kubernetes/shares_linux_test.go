@@ -117,7 +117,7 @@ func (w widgets) createPod(i int) error {
 // awaitBlame waits until "kvorum status" reports that a resource is rejected. It must never name
 // the Secrets.
 func (w widgets) awaitBlame(resource string) {
-	args := []string{"status", "--endpoints", strings.Join(w.storage.Endpoints(), ",")}
+	args := []string{"status", "--endpoints", strings.Join(w.storage.Addresses(), ",")}
 	until(w.t, "the status names "+resource, func(context.Context) bool {
 		out, err := w.command(filepath.Join(*bin, "kvorum"), args)
 		out = fmt.Sprint(out, err)

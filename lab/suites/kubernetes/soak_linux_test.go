@@ -21,6 +21,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/internal/util/wait"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 var soakFor = flag.Duration("soak", 0, "duration of TestSoak")
@@ -35,7 +36,7 @@ const (
 type soak struct {
 	t       *testing.T
 	dir     string
-	storage *procs.Cluster
+	storage *harness.Cluster
 	planes  []*plane
 }
 
@@ -68,23 +69,18 @@ func TestSoak(t *testing.T) {
 
 func startSoak(t *testing.T) *soak {
 	s := &soak{t: t, dir: t.TempDir()}
-	system := procs.Kvorum(filepath.Join(*bin, "kvorum"))
+	system := kvorumStorage()
 	// With the default limits, the Raft log would grow for over an hour before it is truncated.
-	system.Extra = append(system.Extra, "--archive="+filepath.Join(s.dir, "archive"),
+	system.Flags = append(system.Flags, "--archive="+filepath.Join(s.dir, "archive"),
 		"--snapshot-count=9000", "--snapshot-catchup-entries=4000")
-	var err error
-	s.storage, err = procs.Start(t.Context(), procs.Config{
-		System: system, Size: 3, Dir: filepath.Join(s.dir, "storage"),
-	})
-	must(t, err)
-	t.Cleanup(s.storage.Kill)
+	s.storage = startStorage(t, system, 3)
 	free, err := procs.FreePorts(2)
 	must(t, err)
 	for i, address := range free {
 		p := &plane{t: t, dir: t.TempDir()}
 		p.config = p.file("kubeconfig")
 		_, port, _ := net.SplitHostPort(address)
-		p.startAPI(s.storage.Endpoints(), port, "--bind-address=127.0.0.1",
+		p.startAPI(s.storage.Addresses(), port, "--bind-address=127.0.0.1",
 			"--etcd-compaction-interval=2m", "--watch-cache-sizes=secrets#0",
 			"--endpoint-reconciler-type=none")
 		until(t, fmt.Sprint("API server ", i, " has a namespace"), func(ctx context.Context) bool {
@@ -123,7 +119,7 @@ func (s *soak) round(n int) time.Duration {
 	}
 	must(s.t, json.Unmarshal(s.kvorum("hammer", "--verify", "--clients=20", "--rate=200",
 		"--warm-up=0", "--duration="+soakLoad.String(), "--output=json",
-		"--endpoints="+strings.Join(s.storage.Endpoints(), ",")), &report))
+		"--endpoints="+strings.Join(s.storage.Addresses(), ",")), &report))
 	stop()
 	running.Wait()
 	backup := filepath.Join(s.dir, "backup.db")

@@ -20,7 +20,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 var (
@@ -65,7 +65,7 @@ func TestUndeleteFromKvorum(t *testing.T) {
 func TestUndeleteFromEtcd(t *testing.T) {
 	u := newUndoPlane(t)
 	key := u.keyFlag("current", secretKey)
-	u.serve(procs.Etcd(filepath.Join(*bin, "etcd-3.7")), 0, key)
+	u.serve(harness.Config{Program: []string{filepath.Join(*bin, "etcd-3.7")}}, 0, key)
 	u.startControllers()
 	u.createShop()
 	u.settledState()

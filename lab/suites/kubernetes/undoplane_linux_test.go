@@ -28,6 +28,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
+	"github.com/kvorum/kvorum/lab/harness"
 )
 
 // secretEncryption takes the name of a key and the key.
@@ -50,7 +51,7 @@ type object = unstructured.Unstructured
 // neither a scheduler nor a node, so pods stay pending.
 type undoPlane struct {
 	*plane
-	storage *procs.Cluster
+	storage *harness.Cluster
 	rest    *rest.Config
 	dynamic dynamic.Interface
 	// source holds the flags that tell the plugin where to read the history, and how to decrypt it.
@@ -70,9 +71,9 @@ func newUndoPlane(t *testing.T) *undoPlane {
 }
 
 // archivedKvorum returns Kvorum with a continuous backup.
-func (u *undoPlane) archivedKvorum() procs.System {
-	system := procs.Kvorum(filepath.Join(*bin, "kvorum"))
-	system.Extra = []string{"--archive=" + u.file("archive")}
+func (u *undoPlane) archivedKvorum() harness.Config {
+	system := kvorumStorage()
+	system.Flags = []string{"--archive=" + u.file("archive")}
 	return system
 }
 
@@ -90,12 +91,8 @@ func (u *undoPlane) write(text string) string {
 
 // serve starts the storage and the API server, and defines widgets and gadgets. The API server
 // compacts at the given interval, or never if it is 0.
-func (u *undoPlane) serve(system procs.System, compaction time.Duration, flags ...string) {
-	storage, err := procs.Start(u.t.Context(), procs.Config{
-		System: system, Size: 1, Dir: u.file("storage"),
-	})
-	must(u.t, err)
-	u.t.Cleanup(storage.Kill)
+func (u *undoPlane) serve(system harness.Config, compaction time.Duration, flags ...string) {
+	storage := startStorage(u.t, system, 1)
 	u.storage = storage
 	u.source = []string{"--etcd-servers=" + u.storageURL()}
 	for _, flag := range flags {
@@ -106,7 +103,7 @@ func (u *undoPlane) serve(system procs.System, compaction time.Duration, flags .
 	free, err := procs.FreePorts(1)
 	must(u.t, err)
 	_, port, _ := net.SplitHostPort(free[0])
-	u.startAPI(storage.Endpoints(), port, append(flags, "--bind-address=127.0.0.1",
+	u.startAPI(storage.Addresses(), port, append(flags, "--bind-address=127.0.0.1",
 		"--etcd-compaction-interval="+compaction.String())...)
 	u.rest, err = clientcmd.BuildConfigFromFlags("", u.config)
 	must(u.t, err)
@@ -196,7 +193,7 @@ func (u *undoPlane) runPlugin(status int, args ...string) (stdout, stderr string
 	return out.String(), diagnostics.String()
 }
 
-func (u *undoPlane) storageURL() string { return "http://" + u.storage.Endpoints()[0] }
+func (u *undoPlane) storageURL() string { return "http://" + u.storage.Addresses()[0] }
 
 // callStorage calls a method of etcd's KV service through the JSON gateway.
 func (u *undoPlane) callStorage(method, request string, args ...any) []byte {

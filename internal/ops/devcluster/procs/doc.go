@@ -1,9 +1,5 @@
-// Package procs runs clusters of server processes on the local machine: Kvorum, etcd, or any
-// other program. It starts, stops, kills, pauses and restarts members,
-// optionally with different flags. Each member uses loopback addresses and its own data directory.
-//
-// The package is used by "kvorum up", by the system tests and benchmarks, and for fault injection.
-// A [Cluster] configures several members together; a [Member] can also be used alone.
+// Package procs runs server processes on the local machine. It starts, stops, kills, pauses and
+// restarts a [Member] of "kvorum up", or of a cluster in the system tests and benchmarks.
 //
 // Each running member has two goroutines: one copies its output and scans for the readiness line,
 // and one waits for it to exit. Both have finished when Kill or Stop returns.

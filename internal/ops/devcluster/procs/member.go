@@ -31,6 +31,13 @@ var (
 	ErrKilled = errors.New("the process did not exit in time and was killed")
 )
 
+// DefaultStopGrace is how long a member may take to exit after SIGTERM.
+const DefaultStopGrace = 10 * time.Second
+
+// readyMarker is a substring of the line that a member logs when it is ready. Operators' scripts
+// wait for the same text.
+const readyMarker = "ready to serve client requests"
+
 // State is the state of a member's process.
 type State string
 

@@ -10,7 +10,7 @@ import (
 )
 
 func TestAwaitPausedLeavesNoThreadRunning(t *testing.T) {
-	m := layout(t, "good", 1).Members[0]
+	m := newHelper(t, "good")
 	if err := errors.Join(m.Start(), m.Ready(t.Context())); err != nil {
 		t.Fatal(err)
 	}

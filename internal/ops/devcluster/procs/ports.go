@@ -54,17 +54,6 @@ func FreePorts(n int) ([]string, error) {
 	return out, nil
 }
 
-// HostAddresses returns Config.Addresses for members on 127.0.0.1, 127.0.0.2 and so on, so that
-// each can open the port of a logical cluster. Other systems than Linux lack these addresses.
-func HostAddresses(members int) ([]string, error) {
-	addrs, err := FreePorts(2 * members)
-	for i, addr := range addrs {
-		_, port, _ := net.SplitHostPort(addr)
-		addrs[i] = fmt.Sprintf("127.0.0.%d:%s", i/2+1, port)
-	}
-	return addrs, err
-}
-
 func (p *portRange) initLocked() error {
 	if p.first != 0 {
 		return nil

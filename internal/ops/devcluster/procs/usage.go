@@ -16,19 +16,6 @@ func (u Usage) Add(v Usage) Usage {
 	return Usage{u.CPU + v.CPU, u.ResidentBytes + v.ResidentBytes, u.PeakBytes + v.PeakBytes}
 }
 
-// Usage returns the total usage of the running members.
-func (c *Cluster) Usage() (Usage, error) {
-	var sum Usage
-	for _, m := range c.Members {
-		u, err := m.Usage()
-		if err != nil {
-			return Usage{}, err
-		}
-		sum = sum.Add(u)
-	}
-	return sum, nil
-}
-
 // Usage returns the usage of the member's current process. It returns ErrNotRunning if there is no
 // process, and fails on systems without /proc.
 func (m *Member) Usage() (Usage, error) {

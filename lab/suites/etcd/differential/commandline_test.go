@@ -17,7 +17,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kvorum/kvorum/internal/ops/devcluster/procs"
 	"github.com/kvorum/kvorum/lab/harness"
 )
 
@@ -136,7 +135,7 @@ func startProgram(t *testing.T, program string, args ...string) (stop func() err
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
-	timer := time.AfterFunc(procs.DefaultReadyTimeout, func() { _ = cmd.Process.Kill() })
+	timer := time.AfterFunc(harness.DefaultPoll.Timeout, func() { _ = cmd.Process.Kill() })
 	defer timer.Stop()
 	var log strings.Builder
 	lines := bufio.NewScanner(stderr)

@@ -63,7 +63,7 @@ func (s setup) start(t *testing.T, kvorum string) *run {
 		cfg.Program = s.from(t)
 	}
 	if s.network {
-		r.links = harness.NewSwitch(t, s.size, 0)
+		r.links = faults.MustSwitch(t, s.size, 0)
 		cfg.Network = r.links
 	}
 	r.Cluster = harness.NewCluster(t, cfg)
@@ -76,7 +76,7 @@ func (s setup) start(t *testing.T, kvorum string) *run {
 			m.Flags = append(m.Flags, "--listen-client-urls="+m.Via)
 		}
 		if s.volumes {
-			r.disks[m] = r.MountVolume(m.Dir, "")
+			r.disks[m] = faults.MustVolume(r.Cluster, m.Dir, "")
 		}
 	}
 	r.Start(r.Members...)

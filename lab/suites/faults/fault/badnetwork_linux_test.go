@@ -32,7 +32,7 @@ const (
 // members. With the default settings, every member must keep accepting writes, and no acknowledged
 // write may be lost.
 func TestBadNetwork(t *testing.T) {
-	w := harness.NewSwitch(t, members, *seedFlag)
+	w := faults.MustSwitch(t, members, *seedFlag)
 	b := startTrial(t, harness.Config{Network: w})
 	load := b.startWriters()
 	figures := newTable("longest gap between acknowledged writes on one member")

@@ -44,7 +44,7 @@ func startCongestion(t *testing.T) *congestion {
 }
 
 func newCongestion(t *testing.T) *congestion {
-	c := &congestion{network: harness.NewSwitch(t, members, *seedFlag)}
+	c := &congestion{network: faults.MustSwitch(t, members, *seedFlag)}
 	c.trial = newTrial(t, harness.Config{Network: c.network})
 	for _, m := range c.Members {
 		c.disks = append(c.disks, c.mountFaulty(m.Dir+".below", m.Dir))

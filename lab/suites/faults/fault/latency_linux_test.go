@@ -134,10 +134,9 @@ func (c *congestion) expectCauses(want []string, from time.Time) *latency.Latenc
 	top := func(format string) string {
 		// The range is widened to whole intervals, so one moment within the interval selects it.
 		ago := time.Since(from) - time.Second
-		out, err := c.Run(slices.Concat(c.Members[0].Prefix, []string{
+		out, err := c.Run("ip", "netns", "exec", c.network.Namespace(0),
 			harness.Program(c.T, "kvorum"), "top", "--endpoints", c.Members[0].ClientURL(),
-			"--ago", ago.String(), "--last=1ms", "-o", format,
-		})...)
+			"--ago", ago.String(), "--last=1ms", "-o", format)
 		harness.Must(c.T, err)
 		return out.Stdout
 	}

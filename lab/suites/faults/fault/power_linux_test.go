@@ -35,7 +35,7 @@ func TestPowerCuts(t *testing.T) {
 func (b *trial) mountVolumes(options string) {
 	volumes := map[*harness.Member]*faults.Volume{}
 	for _, m := range b.Members {
-		volumes[m] = b.MountVolume(m.Dir, options)
+		volumes[m] = faults.MustVolume(b.Cluster, m.Dir, options)
 	}
 	b.killMember = func(m *harness.Member) error {
 		return errors.Join(m.Pause(), volumes[m].Cut(), m.Kill(), volumes[m].Restore())

@@ -67,7 +67,7 @@ func (l *witnessLab) must(err error) {
 
 func startWitnessLab(t *testing.T, store string) *witnessLab {
 	l := &witnessLab{
-		network: harness.NewSwitch(t, 4, *seedFlag), resumed: map[string][]time.Duration{},
+		network: faults.MustSwitch(t, 4, *seedFlag), resumed: map[string][]time.Duration{},
 		fault: "setup",
 	}
 	l.trial = newTrial(t, harness.Config{Size: 2, Network: l.network})
@@ -82,7 +82,6 @@ func startWitnessLab(t *testing.T, store string) *witnessLab {
 	}
 	l.mountVolumes(faults.Eager)
 	for m, member := range l.Members {
-		member.Prefix = nil // its mount namespace would keep the disks mounted in a power cut
 		member.Flags = append(member.Flags, "--witness="+l.witness.location)
 		member.Log = filepath.Join(workingDir(l.Dir, m), "member.log")
 		l.must(os.MkdirAll(workingDir(l.Dir, m), 0o700))
@@ -97,7 +96,7 @@ func workingDir(dir string, m int) string { return filepath.Join(dir, fmt.Sprint
 // startFileServer mounts one directory separately for each member. Like a network file
 // system, each mount has its own cache, and can hang or fail by itself.
 func (l *witnessLab) startFileServer(dir string) witnessServer {
-	volume := l.MountVolume(filepath.Join(dir, "export"), faults.Eager)
+	volume := faults.MustVolume(l.Cluster, filepath.Join(dir, "export"), faults.Eager)
 	path := func(m int) string { return filepath.Join(workingDir(dir, m), "mount") }
 	var mounts [2]*faults.Disk
 	for m := range mounts {
@@ -182,7 +181,7 @@ func (l *witnessLab) startSeaweedFS(dir string) witnessServer {
 
 func (l *witnessLab) start(members ...int) {
 	for _, m := range members {
-		l.must(l.network.Within(m, func() error { return l.Members[m].Start() }))
+		l.must(l.Members[m].Start())
 	}
 }
 

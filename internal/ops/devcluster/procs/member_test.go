@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -41,47 +42,33 @@ func helper(mode string) int {
 	return 0
 }
 
-// layout configures a cluster of helpers.
-func layout(t *testing.T, mode string, size int) *Cluster {
-	t.Helper()
-	t.Setenv(helperVariable, mode)
-	c, err := New(Config{
-		System: System{Name: "helper", Command: []string{os.Args[0], "serve"}}, Size: size,
-		Dir: t.TempDir(),
-	})
-	if err != nil {
-		t.Fatal(err)
+// newHelper configures a member that runs the helper.
+func newHelper(t *testing.T, mode string) *Member {
+	m := &Member{
+		Name: "m1", Command: []string{os.Args[0], "serve"}, Env: []string{helperVariable + "=" + mode},
+		Log: filepath.Join(t.TempDir(), "m1.log"),
 	}
-	t.Cleanup(c.Kill)
-	return c
+	t.Cleanup(func() { _ = m.Kill() })
+	return m
 }
 
 func TestStartAndStop(t *testing.T) {
-	t.Setenv(helperVariable, "good")
-	c, err := Start(t.Context(), Config{
-		System: System{Name: "helper", Command: []string{os.Args[0], "serve"}}, Size: 3,
-		Dir: t.TempDir(),
-	})
-	if err != nil {
+	m := newHelper(t, "good")
+	if err := errors.Join(m.Start("--name=m1"), m.Ready(t.Context())); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(c.Kill)
-	m := c.Members[1]
-	want := fmt.Sprintf("starting with serve --name=m2 --data-dir=%s "+
-		"--listen-client-urls=http://%s", m.Dir, m.Client)
+	const want = "starting with serve --name=m1\n"
 	if log, err := os.ReadFile(m.Log); err != nil || !strings.HasPrefix(string(log), want) {
 		t.Errorf("log %q, %v; want it to begin with %q", log, err, want)
 	}
 	if err := m.Start(); !errors.Is(err, ErrRunning) {
 		t.Errorf("second start: %v", err)
 	}
-	if u, err := c.Usage(); err != nil || u.ResidentBytes == 0 || u.PeakBytes < u.ResidentBytes {
+	if u, err := m.Usage(); err != nil || u.ResidentBytes == 0 || u.PeakBytes < u.ResidentBytes {
 		t.Errorf("usage %+v, %v", u, err)
 	}
-	for _, m := range c.Members {
-		if err := m.Stop(DefaultStopGrace); err != nil {
-			t.Fatal(err)
-		}
+	if err := m.Stop(DefaultStopGrace); err != nil {
+		t.Fatal(err)
 	}
 	if m.Running() || m.PID() != 0 {
 		t.Error("a stopped member is running")
@@ -92,7 +79,7 @@ func TestStartAndStop(t *testing.T) {
 }
 
 func TestRestartAfterKill(t *testing.T) {
-	m := layout(t, "good", 1).Members[0]
+	m := newHelper(t, "good")
 	for range 3 {
 		if err := m.Start(); err != nil {
 			t.Fatal(err)
@@ -114,7 +101,7 @@ func TestRestartAfterKill(t *testing.T) {
 }
 
 func TestReadyFailsWhenMemberExits(t *testing.T) {
-	m := layout(t, "broken", 1).Members[0]
+	m := newHelper(t, "broken")
 	if err := m.Ready(t.Context()); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("ready before the start: %v", err)
 	}
@@ -129,7 +116,7 @@ func TestReadyFailsWhenMemberExits(t *testing.T) {
 }
 
 func TestStopKillsAfterGracePeriod(t *testing.T) {
-	m := layout(t, "deaf", 1).Members[0]
+	m := newHelper(t, "deaf")
 	if err := m.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -144,7 +131,7 @@ func TestStopKillsAfterGracePeriod(t *testing.T) {
 // TestPause checks that a paused member counts as running and can be stopped gracefully, and that
 // additional flags are passed.
 func TestPause(t *testing.T) {
-	m := layout(t, "good", 1).Members[0]
+	m := newHelper(t, "good")
 	if err := m.Pause(); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("pause before the start: %v", err)
 	}
@@ -179,7 +166,7 @@ func TestPause(t *testing.T) {
 
 // TestDiedReportsOnlyUnexpectedExits checks that Kill and Stop do not call Died.
 func TestDiedReportsOnlyUnexpectedExits(t *testing.T) {
-	m := layout(t, "good", 1).Members[0]
+	m := newHelper(t, "good")
 	var told []string
 	m.Died = func(err error) { told = append(told, fmt.Sprint(err)) }
 	for _, end := range []func() error{
@@ -204,7 +191,7 @@ func TestDiedReportsOnlyUnexpectedExits(t *testing.T) {
 }
 
 func TestReadyGivesUpWithTheContext(t *testing.T) {
-	m := layout(t, "good", 1).Members[0]
+	m := newHelper(t, "good")
 	m.run = &run{out: newOutput(nil, readyMarker), done: make(chan struct{})}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -251,20 +238,6 @@ func TestReadyLineMayComeInPieces(t *testing.T) {
 	if got := o.Tail(); len(got) != tailMax || !strings.HasSuffix(got,
 		"ready to serve client requests") {
 		t.Errorf("tail of %d bytes", len(got))
-	}
-}
-
-func TestConfigIsChecked(t *testing.T) {
-	system := System{Name: "x", Command: []string{"x"}}
-	for _, c := range []Config{
-		{Size: 1, Dir: "d"},
-		{System: system, Dir: "d"},
-		{System: system, Size: 1},
-		{System: system, Size: 2, Dir: "d", Addresses: []string{"a:1", "a:2"}},
-	} {
-		if _, err := New(c); err == nil {
-			t.Errorf("%+v was accepted", c)
-		}
 	}
 }
 
