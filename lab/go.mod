@@ -6,6 +6,7 @@ ignore ./suites/console/node_modules
 
 require (
 	filippo.io/age v1.3.2
+	github.com/cockroachdb/datadriven v1.0.3
 	github.com/cockroachdb/pebble/v2 v2.1.7
 	github.com/kvorum/kvorum v0.0.0
 	go.etcd.io/etcd/api/v3 v3.7.3

@@ -48,7 +48,8 @@ func Configure(ctx context.Context, dir string, cfg Config) (*Cluster, error) {
 func (c *Cluster) addMember() (*Member, error) {
 	i := len(c.Created)
 	name := fmt.Sprint("m", i+1)
-	m := &Member{Cluster: c, Program: slices.Clone(c.Program), Flags: slices.Clone(c.Flags), host: i}
+	m := &Member{Cluster: c, Program: slices.Clone(c.Program), Flags: slices.Clone(c.Flags),
+		host: i}
 	m.Member = &procs.Member{
 		Name: name, Dir: filepath.Join(c.Dir, name+".data"), Log: filepath.Join(c.Dir, name+".log"),
 		Env: slices.Clone(c.Env), Died: func(err error) {

@@ -14,6 +14,7 @@ import (
 	"github.com/kvorum/kvorum/internal/hammer/history"
 	"github.com/kvorum/kvorum/internal/kv/lease"
 	"github.com/kvorum/kvorum/internal/util/assert"
+	"github.com/kvorum/kvorum/lab/sim/serializable"
 	"github.com/kvorum/kvorum/lab/sim/statemachine"
 	"github.com/kvorum/kvorum/replica/group"
 )
@@ -376,13 +377,13 @@ func (w *world) checkHistory() {
 			w.fail("failed to read the final state of member %s: %w", m.id, err)
 			return
 		}
-		if err := history.Acknowledged(w.history, kvs, m.state.Revision()); err != nil {
+		if err := serializable.Acknowledged(w.history, kvs, m.state.Revision()); err != nil {
 			w.fail("final state of member %s: %w", m.id, err)
 			return
 		}
 		w.burst.check(m)
 	}
-	if err := history.All(w.history); err != nil {
+	if err := serializable.All(w.history); err != nil {
 		w.fail("%w", err)
 	}
 }

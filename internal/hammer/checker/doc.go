@@ -33,13 +33,7 @@
 // If the first five checks pass, revision order is a serialization that explains all responses, so
 // together they establish strict serializability.
 //
-// # Relation to package history
-//
-// Package history also checks revisions and snapshot reads, but for a different input. It takes the
-// simulator's small histories of single-key writes on arbitrary string keys, and may scan the whole
-// history for each read. This package takes millions of operations on numbered keys, including
-// multi-key writes, and also uses watch events as evidence. It calls history.Linearizable on a
-// sample of keys as a deliberate second opinion, which does not rely on revision order.
+// Porcupine's search is a deliberate second opinion, which does not rely on revision order.
 //
 // The package does not modify the history, leaves no goroutines running, and reads no clock. The
 // same history always yields the same result.

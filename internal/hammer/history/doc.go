@@ -1,5 +1,4 @@
-// Package history checks whether the operations that clients observed satisfy the consistency
-// guarantees of the key-value store.
+// Package history checks whether the operations that clients observed are linearizable.
 //
 // # The history
 //
@@ -13,33 +12,13 @@
 //   - refused: it returned an error that guarantees that it had no effect. It is not checked.
 //
 // Every written value must be unique, so that a read identifies the write that it observed. The
-// checkers reject any other history, because their speed and precision depend on this.
+// checks reject any other history, because their speed and precision depend on this.
 //
-// # The checks
+// # The check
 //
-//   - [Linearizable]: for each key, some order of the operations matches their results and respects
-//     real time. Porcupine searches key by key, which is sound because linearizability is a local
-//     property.
-//   - [Revisions]: the revision is a logical clock. Every write has a unique revision, later writes
-//     have higher ones, and no client sees it decrease.
-//   - [Snapshots]: a read of one or many keys at revision R, even a stale read, returns exactly the
-//     state at R.
-//   - [Acknowledged]: every acknowledged write is in the final state, unless a later write replaced
-//     it.
-//
-// Linearizable works per key and Revisions across keys. Together they establish strict
-// serializability for single-key writes and reads of any number of keys. [All] runs the first three
-// checks.
-//
-// A history that fails a check yields a *Violation with the operations that cannot be explained.
-// The checkers do not modify the history, leave no goroutines running, and read no clock. The same
-// history always yields the same result.
-//
-// # Relation to package checker
-//
-// This package is written for small histories, such as the simulator's: keys are arbitrary strings,
-// each write changes one key, and a check may scan the whole history for each read. Package
-// hammer/checker has its own revision and snapshot checks, because it must handle millions of
-// operations, multi-key writes and watch events. It calls Linearizable on a sample of keys as a
-// deliberate second opinion.
+// [Linearizable] requires for each key that some order of the operations matches their results and
+// respects real time. Porcupine searches key by key, which is sound because linearizability is a
+// local property. A history that fails yields a *Violation with the operations that cannot be
+// explained. The check does not modify the history, leaves no goroutines running, and reads no
+// clock. The same history always yields the same result.
 package history

@@ -1,10 +1,7 @@
 package history
 
 import (
-	"bufio"
-	"encoding/json"
 	"fmt"
-	"io"
 	"math"
 	"strings"
 )
@@ -39,48 +36,48 @@ const (
 
 // KV is a key-value pair returned by a read.
 type KV struct {
-	Key         string `json:"key"`
-	Value       string `json:"value"`
-	ModRevision int64  `json:"mod_revision"`
+	Key         string
+	Value       string
+	ModRevision int64
 }
 
 // Operation is one operation of one client.
 type Operation struct {
-	Client int    `json:"client"`
-	Kind   Kind   `json:"kind"`
-	Key    string `json:"key"`
+	Client int
+	Kind   Kind
+	Key    string
 	// End is the end of a Range.
-	End string `json:"end,omitempty"`
+	End string
 	// Value is what Put and CompareAndPut write. No two operations write the same value.
-	Value string `json:"value,omitempty"`
+	Value string
 	// ExpectRevision is CompareAndPut's condition.
-	ExpectRevision int64 `json:"expect_revision,omitempty"`
+	ExpectRevision int64
 	// ExpectValue is the value that was read at ExpectRevision, or "" if ExpectRevision is 0. It is
 	// not sent to the store.
-	ExpectValue string `json:"expect_value,omitempty"`
+	ExpectValue string
 	// Serializable marks a Get or Range that may be stale.
-	Serializable bool `json:"serializable,omitempty"`
+	Serializable bool
 	// Node is the member that received the request. It is used only in failure reports.
-	Node string `json:"node,omitempty"`
+	Node string
 
 	// Call and Return are the start and end times, with Call <= Return. Return is undefined unless
 	// Outcome is Done.
-	Call   int64 `json:"call"`
-	Return int64 `json:"return"`
+	Call   int64
+	Return int64
 
-	Outcome Outcome `json:"outcome"`
+	Outcome Outcome
 	// Revision is the revision in the response. For a write that changed the store, it is the
 	// write's revision.
-	Revision int64 `json:"revision,omitempty"`
+	Revision int64
 	// Succeeded is true if a CompareAndPut wrote its value.
-	Succeeded bool `json:"succeeded,omitempty"`
+	Succeeded bool
 	// KVs holds the result of a Get, a Range or a failed CompareAndPut, or the pair that a Delete
 	// removed.
-	KVs []KV `json:"kvs,omitempty"`
+	KVs []KV
 }
 
-// wrote reports whether o is known to have changed the store.
-func (o *Operation) wrote() bool {
+// Wrote reports whether o is known to have changed the store.
+func (o *Operation) Wrote() bool {
 	if o.Outcome != Done {
 		return false
 	}
@@ -95,8 +92,8 @@ func (o *Operation) wrote() bool {
 	return false
 }
 
-// writes reports whether o is of a kind that can change the store.
-func (o *Operation) writes() bool { return o.Kind != Get && o.Kind != Range }
+// Writes reports whether o is of a kind that can change the store.
+func (o *Operation) Writes() bool { return o.Kind != Get && o.Kind != Range }
 
 // end returns the latest time at which o can have taken effect.
 func (o *Operation) end() int64 {
@@ -106,16 +103,16 @@ func (o *Operation) end() int64 {
 	return o.Return
 }
 
-// covers reports whether o reads or writes key.
-func (o *Operation) covers(key string) bool {
+// Covers reports whether o reads or writes key.
+func (o *Operation) Covers(key string) bool {
 	if o.Kind == Range {
 		return o.Key <= key && key < o.End
 	}
 	return o.Key == key
 }
 
-// find returns the pair that o observed for key.
-func (o *Operation) find(key string) (KV, bool) {
+// Find returns the pair that o observed for key.
+func (o *Operation) Find(key string) (KV, bool) {
 	for _, kv := range o.KVs {
 		if kv.Key == key {
 			return kv, true
@@ -159,7 +156,7 @@ func (o *Operation) String() string {
 	for _, kv := range o.KVs {
 		fmt.Fprintf(&b, ", %q = %q (mod revision %d)", kv.Key, kv.Value, kv.ModRevision)
 	}
-	if len(o.KVs) == 0 && (!o.writes() || o.Kind == Delete) {
+	if len(o.KVs) == 0 && (!o.Writes() || o.Kind == Delete) {
 		b.WriteString(", no keys found")
 	}
 	return b.String()
@@ -168,21 +165,9 @@ func (o *Operation) String() string {
 // History is a list of operations in any order.
 type History []Operation
 
-// Write writes h as one JSON object per line.
-func (h History) Write(w io.Writer) error {
-	out := bufio.NewWriter(w)
-	enc := json.NewEncoder(out)
-	for i := range h {
-		if err := enc.Encode(&h[i]); err != nil {
-			return fmt.Errorf("failed to write operation %d of the history: %w", i, err)
-		}
-	}
-	return out.Flush()
-}
-
-// validate rejects a malformed history. It returns the index of the operation that wrote each
+// Validate rejects a malformed history. It returns the index of the operation that wrote each
 // value.
-func (h History) validate() (writers map[string]int, err error) {
+func (h History) Validate() (writers map[string]int, err error) {
 	writers = make(map[string]int, len(h))
 	for i := range h {
 		o := &h[i]

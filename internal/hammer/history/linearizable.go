@@ -18,7 +18,7 @@ const maxSteps = 2_000_000
 // Linearizable checks the operations on each key, excluding stale reads. It returns nil, a
 // *Violation, a wrapped ErrUndecided, or an error for a malformed history.
 func Linearizable(h History) error {
-	if _, err := h.validate(); err != nil {
+	if _, err := h.Validate(); err != nil {
 		return err
 	}
 	byKey := operationsByKey(h)
@@ -29,7 +29,7 @@ func Linearizable(h History) error {
 			return fmt.Errorf("linearizable: key %q, %d operations: %w", key, len(ops),
 				ErrUndecided)
 		case invalid:
-			return violation("linearizable", shortestBadPrefix(key, ops),
+			return NewViolation("linearizable", shortestBadPrefix(key, ops),
 				"the operations on key %q are not linearizable: no ordering explains their results",
 				key)
 		}
@@ -82,7 +82,7 @@ func (o *Operation) requiresAbsent(key string) bool {
 	case o.Kind == Put, o.Outcome == Unknown:
 		return false
 	}
-	_, ok := o.find(key)
+	_, ok := o.Find(key)
 	return !ok
 }
 
@@ -103,7 +103,7 @@ func shortestBadPrefix(key string, ops []*Operation) []*Operation {
 			case o.Call > t:
 			case o.end() <= t:
 				out = append(out, o)
-			case o.writes(): // not yet returned at t
+			case o.Writes(): // not yet returned at t
 				open := *o
 				open.Outcome, open.KVs = Unknown, nil
 				out = append(out, &open)
@@ -144,10 +144,10 @@ func operationsByKey(h History) map[string][]*Operation {
 		o := &h[i]
 		switch {
 		case o.Outcome == Refused || o.Serializable:
-		case o.Outcome == Unknown && (!o.writes() || o.Kind != Delete && !observed[o.Value]):
+		case o.Outcome == Unknown && (!o.Writes() || o.Kind != Delete && !observed[o.Value]):
 		case o.Kind == Range:
 			for key := range keys {
-				if o.covers(key) {
+				if o.Covers(key) {
 					byKey[key] = append(byKey[key], o)
 				}
 			}
@@ -238,7 +238,7 @@ func (s keyState) applyUnknown(o *Operation) keyState {
 
 // read compares the state with what o observed, and takes the key's revision from the result.
 func (s keyState) read(key string, o *Operation) (bool, keyState) {
-	kv, found := o.find(key)
+	kv, found := o.Find(key)
 	if !found {
 		return !s.present && o.Revision >= s.revision, s
 	}

@@ -37,20 +37,11 @@ func (v *Violation) Error() string {
 	return b.String()
 }
 
-func violation(check string, ops []*Operation, format string, args ...any) *Violation {
+// NewViolation returns a Violation with copies of the operations, and a formatted reason.
+func NewViolation(check string, ops []*Operation, format string, args ...any) *Violation {
 	v := &Violation{Check: check, Reason: fmt.Sprintf(format, args...)}
 	for _, o := range ops {
 		v.Operations = append(v.Operations, *o)
 	}
 	return v
-}
-
-// All runs every check that needs only the history: Revisions, Snapshots and Linearizable.
-func All(h History) error {
-	for _, f := range []func(History) error{Revisions, Snapshots, Linearizable} {
-		if err := f(h); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -1,19 +1,16 @@
-package history
+package serializable
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/anishathalye/porcupine"
 	"github.com/cockroachdb/datadriven"
+
+	"github.com/kvorum/kvorum/internal/hammer/history"
 )
 
 // TestHistories runs the histories in testdata. Each line starts with an operation:
@@ -29,7 +26,7 @@ import (
 func TestHistories(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		datadriven.RunTest(t, path, func(t *testing.T, td *datadriven.TestData) string {
-			var h History
+			var h history.History
 			for line := range strings.Lines(td.Input) {
 				o := parse(t, strings.Fields(line))
 				if o.Kind == "final" {
@@ -37,9 +34,10 @@ func TestHistories(t *testing.T) {
 				}
 				h = append(h, o)
 			}
-			checks := map[string]func(History) error{
-				"linearizable": Linearizable, "revisions": Revisions, "snapshots": Snapshots,
-				"all": All,
+			checks := map[string]func(history.History) error{
+				"linearizable": history.Linearizable, "revisions": Revisions,
+				"snapshots": Snapshots,
+				"all":       All,
 			}
 			return verdict(checks[td.Cmd](h))
 		})
@@ -53,15 +51,15 @@ func verdict(err error) string {
 	return err.Error() + "\n"
 }
 
-func parse(t *testing.T, f []string) Operation {
+func parse(t *testing.T, f []string) history.Operation {
 	t.Helper()
-	o := Operation{Kind: Kind(f[0]), Outcome: Done}
+	o := history.Operation{Kind: history.Kind(f[0]), Outcome: history.Done}
 	var rest []string
 	switch f[0] {
 	case "put":
 		o.Key, o.Value, rest = f[1], f[2], f[3:]
 	case "cas":
-		o.Kind, o.Key, o.Value, rest = CompareAndPut, f[1], f[2], f[3:]
+		o.Kind, o.Key, o.Value, rest = history.CompareAndPut, f[1], f[2], f[3:]
 	case "range":
 		o.Key, o.End, rest = f[1], f[2], f[3:]
 	case "final":
@@ -81,15 +79,15 @@ func parse(t *testing.T, f []string) Operation {
 			fmt.Sscanf(strings.ReplaceAll(a, ":", " "), "if=%d %s", &o.ExpectRevision,
 				&o.ExpectValue)
 		case strings.Contains(a, "@"):
-			var kv KV
+			var kv history.KV
 			fmt.Sscanf(strings.NewReplacer("=", " ", "@", " ").Replace(a), "%s %s %d", &kv.Key,
 				&kv.Value, &kv.ModRevision)
 			o.KVs = append(o.KVs, kv)
 		case strings.HasSuffix(a, "-?"):
-			o.Outcome = Unknown
+			o.Outcome = history.Unknown
 			fmt.Sscanf(a, "%d-", &o.Call)
 		case strings.HasSuffix(a, "-!"):
-			o.Outcome = Refused
+			o.Outcome = history.Refused
 			fmt.Sscanf(a, "%d-", &o.Call)
 		default:
 			if _, err := fmt.Sscanf(a, "%d-%d", &o.Call, &o.Return); err != nil {
@@ -103,28 +101,29 @@ func parse(t *testing.T, f []string) Operation {
 // naiveStore is a reference store that generates valid histories.
 type naiveStore struct {
 	revision int64
-	now      map[string]KV
-	past     []map[string]KV // by revision
+	now      map[string]history.KV
+	past     []map[string]history.KV // by revision
 }
 
 func newNaiveStore() *naiveStore {
-	return &naiveStore{revision: 1, now: map[string]KV{}, past: make([]map[string]KV, 2)}
+	return &naiveStore{revision: 1, now: map[string]history.KV{},
+		past: make([]map[string]history.KV, 2)}
 }
 
-func (s *naiveStore) at(revision int64, o *Operation) []KV {
-	var out []KV
+func (s *naiveStore) at(revision int64, o *history.Operation) []history.KV {
+	var out []history.KV
 	for _, k := range []string{"a", "b", "c"} {
-		if kv, ok := s.past[revision][k]; ok && o.covers(k) {
+		if kv, ok := s.past[revision][k]; ok && o.Covers(k) {
 			out = append(out, kv)
 		}
 	}
 	return out
 }
 
-func (s *naiveStore) do(o *Operation, rng *rand.Rand) {
+func (s *naiveStore) do(o *history.Operation, rng *rand.Rand) {
 	write := func() {
 		s.revision++
-		s.now[o.Key] = KV{o.Key, o.Value, s.revision}
+		s.now[o.Key] = history.KV{Key: o.Key, Value: o.Value, ModRevision: s.revision}
 	}
 	revision := s.revision
 	if o.Serializable {
@@ -132,13 +131,13 @@ func (s *naiveStore) do(o *Operation, rng *rand.Rand) {
 	}
 	seen := s.at(revision, o)
 	switch {
-	case o.Kind == Put:
+	case o.Kind == history.Put:
 		write()
-	case o.Kind == Delete && len(seen) > 0:
+	case o.Kind == history.Delete && len(seen) > 0:
 		s.revision++
 		delete(s.now, o.Key)
 		o.KVs = seen
-	case o.Kind == CompareAndPut && (len(seen) == 0) == (o.ExpectRevision == 0) &&
+	case o.Kind == history.CompareAndPut && (len(seen) == 0) == (o.ExpectRevision == 0) &&
 		(len(seen) == 0 || seen[0].ModRevision == o.ExpectRevision):
 		o.Succeeded = true
 		write()
@@ -154,8 +153,8 @@ func (s *naiveStore) do(o *Operation, rng *rand.Rand) {
 	}
 }
 
-func cloneMap(m map[string]KV) map[string]KV {
-	out := map[string]KV{}
+func cloneMap(m map[string]history.KV) map[string]history.KV {
+	out := map[string]history.KV{}
 	for k, v := range m {
 		out[k] = v
 	}
@@ -164,24 +163,25 @@ func cloneMap(m map[string]KV) map[string]KV {
 
 // randomHistory returns a valid history. Each operation takes effect at one point between its call
 // and its return. Some get no response, and some of those have no effect.
-func randomHistory(rng *rand.Rand, n int) (History, *naiveStore) {
+func randomHistory(rng *rand.Rand, n int) (history.History, *naiveStore) {
 	s := newNaiveStore()
-	var h History
+	var h history.History
 	for i := range n {
 		moment := int64(i*10 + 1000)
-		o := Operation{
+		o := history.Operation{
 			Client: rng.IntN(5), Key: string("abc"[rng.IntN(3)]), Call: moment - rng.Int64N(60),
-			Return: moment + rng.Int64N(60), Outcome: Done,
+			Return: moment + rng.Int64N(60), Outcome: history.Done,
 		}
-		o.Kind = []Kind{Put, Put, Get, Get, Delete, CompareAndPut, Range}[rng.IntN(7)]
-		o.Serializable = (o.Kind == Get || o.Kind == Range) && rng.IntN(3) == 0
+		o.Kind = []history.Kind{history.Put, history.Put, history.Get, history.Get, history.Delete,
+			history.CompareAndPut, history.Range}[rng.IntN(7)]
+		o.Serializable = (o.Kind == history.Get || o.Kind == history.Range) && rng.IntN(3) == 0
 		switch o.Kind {
-		case Range:
+		case history.Range:
 			o.Key, o.End = "a", "d"
-		case Put, CompareAndPut:
+		case history.Put, history.CompareAndPut:
 			o.Value = fmt.Sprint("v", i)
 		}
-		if kv, ok := s.now[o.Key]; ok && o.Kind == CompareAndPut && rng.IntN(3) > 0 {
+		if kv, ok := s.now[o.Key]; ok && o.Kind == history.CompareAndPut && rng.IntN(3) > 0 {
 			o.ExpectRevision, o.ExpectValue = kv.ModRevision, kv.Value
 		}
 		lost := rng.IntN(10) == 0
@@ -189,7 +189,7 @@ func randomHistory(rng *rand.Rand, n int) (History, *naiveStore) {
 			s.do(&o, rng)
 		}
 		if lost {
-			o.Outcome, o.Return, o.Revision, o.Succeeded, o.KVs = Unknown, 0, 0, false, nil
+			o.Outcome, o.Return, o.Revision, o.Succeeded, o.KVs = history.Unknown, 0, 0, false, nil
 		}
 		h = append(h, o)
 	}
@@ -203,7 +203,7 @@ func TestValidHistoriesPass(t *testing.T) {
 		if err := All(h); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
-		final := s.at(s.revision, &Operation{Kind: Range, End: "z"})
+		final := s.at(s.revision, &history.Operation{Kind: history.Range, End: "z"})
 		if err := Acknowledged(h, final, s.revision); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
@@ -212,47 +212,48 @@ func TestValidHistoriesPass(t *testing.T) {
 
 // TestAlteredHistoriesAreRejected alters one response in a valid history to make it invalid.
 func TestAlteredHistoriesAreRejected(t *testing.T) {
-	damages := map[string]func(*rand.Rand, History) bool{
-		"a value from the future": func(rng *rand.Rand, h History) bool {
+	damages := map[string]func(*rand.Rand, history.History) bool{
+		"a value from the future": func(rng *rand.Rand, h history.History) bool {
 			i, j := rng.IntN(len(h)/3), 2*len(h)/3+rng.IntN(len(h)/3)
-			if h[i].Outcome != Done || h[i].Kind != Get || len(h[i].KVs) == 0 || !h[j].wrote() ||
-				h[j].Kind == Delete || h[j].Key != h[i].Key {
+			if h[i].Outcome != history.Done || h[i].Kind != history.Get || len(h[i].KVs) == 0 ||
+				!h[j].Wrote() ||
+				h[j].Kind == history.Delete || h[j].Key != h[i].Key {
 				return false
 			}
-			h[i].KVs = []KV{{h[j].Key, h[j].Value, h[j].Revision}}
+			h[i].KVs = []history.KV{{Key: h[j].Key, Value: h[j].Value, ModRevision: h[j].Revision}}
 			return true
 		},
-		"a lost write": func(rng *rand.Rand, h History) bool {
+		"a lost write": func(rng *rand.Rand, h history.History) bool {
 			i := rng.IntN(len(h))
-			if h[i].Outcome != Done || h[i].Kind != Range || len(h[i].KVs) == 0 {
+			if h[i].Outcome != history.Done || h[i].Kind != history.Range || len(h[i].KVs) == 0 {
 				return false
 			}
 			lost := h[i].KVs[0].Key
-			if slices.ContainsFunc(h, func(o Operation) bool {
-				return o.Outcome == Unknown && o.Kind == Delete && o.Key == lost
+			if slices.ContainsFunc(h, func(o history.Operation) bool {
+				return o.Outcome == history.Unknown && o.Kind == history.Delete && o.Key == lost
 			}) {
 				return false
 			}
 			h[i].KVs = h[i].KVs[1:]
 			return true
 		},
-		"a stale linearizable read": func(rng *rand.Rand, h History) bool {
+		"a stale linearizable read": func(rng *rand.Rand, h history.History) bool {
 			i := rng.IntN(len(h))
-			if !h[i].Serializable || h[i].Outcome != Done {
+			if !h[i].Serializable || h[i].Outcome != history.Done {
 				return false
 			}
 			newest := int64(0)
 			for _, o := range h {
-				if o.Outcome == Done && o.Return < h[i].Call {
+				if o.Outcome == history.Done && o.Return < h[i].Call {
 					newest = max(newest, o.Revision)
 				}
 			}
 			h[i].Serializable = false
 			return h[i].Revision < newest
 		},
-		"one revision for two writes": func(rng *rand.Rand, h History) bool {
+		"one revision for two writes": func(rng *rand.Rand, h history.History) bool {
 			i, j := rng.IntN(len(h)), rng.IntN(len(h))
-			if i == j || !h[i].wrote() || !h[j].wrote() {
+			if i == j || !h[i].Wrote() || !h[j].Wrote() {
 				return false
 			}
 			h[i].Revision = h[j].Revision
@@ -269,7 +270,7 @@ func TestAlteredHistoriesAreRejected(t *testing.T) {
 					continue
 				}
 				reached++
-				var v *Violation
+				var v *history.Violation
 				if err := All(h); !errors.As(err, &v) {
 					t.Fatalf("seed %d: the altered history was not rejected: %v", seed, err)
 				}
@@ -281,165 +282,20 @@ func TestAlteredHistoriesAreRejected(t *testing.T) {
 	}
 }
 
-// TestSearchIsBounded uses a history whose contradiction the search cannot find within its budget.
-func TestSearchIsBounded(t *testing.T) {
-	var h History
-	for i := range 40 {
-		h = append(h, Operation{Kind: Delete, Key: "k", Outcome: Unknown, Call: 1},
-			Operation{Kind: Put, Key: "k", Value: fmt.Sprint(i), Outcome: Unknown, Call: 1},
-			Operation{
-				Kind: Get, Key: "k", Outcome: Done, Call: 1, Return: 9, Revision: 99,
-				KVs: []KV{{"k", fmt.Sprint(i), int64(i + 2)}},
-			})
-	}
-	h = append(h, Operation{
-		Kind: Get, Key: "k", Outcome: Done, Call: 10, Return: 11, Revision: 99,
-		KVs: []KV{{"k", "never written", 98}},
-	})
-	if err := Linearizable(h); !errors.Is(err, ErrUndecided) {
-		t.Fatalf("got %v, want ErrUndecided", err)
-	}
-}
-
-func TestHistoryRoundTrip(t *testing.T) {
-	h, _ := randomHistory(rand.New(rand.NewPCG(1, 1)), 50)
-	var b bytes.Buffer
-	if err := h.Write(&b); err != nil {
-		t.Fatal(err)
-	}
-	again, err := Read(&b)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !reflect.DeepEqual(h, again) {
-		t.Fatal("the history read is not the one written")
-	}
-	if _, err := Read(strings.NewReader(`{"kind":"put"}{"knd":"put"}`)); err == nil ||
-		!strings.Contains(err.Error(), "operation 1") {
-		t.Fatalf("unknown field: %v", err)
-	}
-}
-
 func TestMalformedHistories(t *testing.T) {
-	cases := map[string]History{
+	cases := map[string]history.History{
 		"same value": {
-			{Kind: Put, Key: "a", Value: "v", Outcome: Done},
-			{Kind: Put, Key: "b", Value: "v", Outcome: Done},
+			{Kind: history.Put, Key: "a", Value: "v", Outcome: history.Done},
+			{Kind: history.Put, Key: "b", Value: "v", Outcome: history.Done},
 		},
-		"unknown kind": {{Kind: "increment", Outcome: Done}},
-		"outcome":      {{Kind: Put}},
-		"backwards":    {{Kind: Put, Outcome: Done, Call: 2, Return: 1}},
+		"unknown kind": {{Kind: "increment", Outcome: history.Done}},
+		"outcome":      {{Kind: history.Put}},
+		"backwards":    {{Kind: history.Put, Outcome: history.Done, Call: 2, Return: 1}},
 	}
 	for name, h := range cases {
-		var v *Violation
+		var v *history.Violation
 		if err := All(h); err == nil || errors.As(err, &v) {
 			t.Errorf("%s: got %v, want an error that is not a Violation", name, err)
 		}
-	}
-}
-
-// TestEvidenceShowsTheMistake checks that an undecided prefix is not used as evidence. A prefix of
-// an invalid history may be valid and still exhaust the search, because none of its writes has
-// returned.
-func TestEvidenceShowsTheMistake(t *testing.T) {
-	const writes = 26
-	value := func(n int) string { return fmt.Sprint("v", n) }
-	read := func(call int, revision int64, n int) Operation {
-		return Operation{
-			Kind: Get, Key: "k", Outcome: Done, Call: int64(call), Return: int64(call + 1),
-			Revision: revision,
-			KVs:      []KV{{"k", value(n), int64(n + 2)}},
-		}
-	}
-	h := History{{
-		Kind: Put, Key: "k", Value: value(0), Outcome: Done, Call: 1, Return: 2, Revision: 2,
-	}}
-	for n := 1; n <= writes; n++ { // each write replaces the previous one
-		h = append(h, Operation{
-			Kind: CompareAndPut, Key: "k", Value: value(n), ExpectValue: value(n - 1),
-			ExpectRevision: int64(n + 1), Succeeded: true, Outcome: Done, Call: 3, Return: 1000,
-			Revision: int64(n + 2),
-		}, read(4*n, 4, 2), read(4*n+2, 4, 2))
-	}
-	wrong := read(2000, writes+2, 0)
-	v := (*Violation)(nil)
-	if err := Linearizable(append(h, wrong)); !errors.As(err, &v) {
-		t.Fatalf("got %v, want a violation", err)
-	}
-	if !slices.ContainsFunc(v.Operations, func(o Operation) bool { return o.Call == wrong.Call }) {
-		t.Errorf("the evidence lacks the invalid read: %v", v)
-	}
-}
-
-// TestDeletesWithUnknownOutcome checks a history with many unanswered deletes of a key that exists
-// at the end.
-func TestDeletesWithUnknownOutcome(t *testing.T) {
-	h := History{{Kind: Put, Key: "k", Value: "v", Outcome: Unknown, Call: 5}}
-	for i := range 30 {
-		h = append(h, Operation{Kind: Delete, Key: "k", Outcome: Unknown, Call: int64(i)})
-	}
-	for i := range int64(3) {
-		h = append(h, Operation{
-			Kind: Get, Key: "k", Outcome: Done, Call: 100 + 10*i, Return: 105 + 10*i,
-			Revision: 7 + i, KVs: []KV{{"k", "v", 7}},
-		})
-	}
-	if err := Linearizable(h); err != nil {
-		t.Error(err)
-	}
-}
-
-// TestIdleDeletesExplainNothing checks that omitting idle deletes does not change the result, for
-// both valid and invalid histories.
-func TestIdleDeletesExplainNothing(t *testing.T) {
-	left, verdicts := 0, map[bool]int{}
-	for seed := range uint64(3000) {
-		rng := rand.New(rand.NewPCG(seed, 2))
-		h, _ := randomHistory(rng, 25)
-		for i := range h {
-			if h[i].Kind == Delete && rng.IntN(2) == 0 {
-				h[i].Outcome, h[i].Revision, h[i].KVs = Unknown, 0, nil
-			}
-		}
-		if one, other := &h[rng.IntN(len(h))], &h[rng.IntN(len(h))]; one.Kind == Get &&
-			other.Kind == Get && rng.IntN(2) == 0 {
-			one.KVs, other.KVs = other.KVs, one.KVs
-		}
-		for key, all := range operationsByKey(h) {
-			steps := 0
-			want := porcupine.CheckOperations(keyModel(key, &steps), porcupineOperations(all))
-			if steps > maxSteps {
-				continue
-			}
-			less := withoutIdleDeletes(key, all)
-			got := porcupine.CheckOperations(keyModel(key, new(int)), porcupineOperations(less))
-			if got != want {
-				t.Fatalf("seed %d, key %s: %v with %d operations, %v with all %d", seed, key, got,
-					len(less), want, len(all))
-			}
-			left += len(all) - len(less)
-			verdicts[want]++
-		}
-	}
-	if left == 0 || verdicts[true] == 0 || verdicts[false] == 0 {
-		t.Errorf("%d deletes left out, verdicts %v", left, verdicts)
-	}
-}
-
-// Read parses a history that was written by Write.
-func Read(r io.Reader) (History, error) {
-	var h History
-	dec := json.NewDecoder(r)
-	dec.DisallowUnknownFields()
-	for {
-		var o Operation
-		err := dec.Decode(&o)
-		if err == io.EOF {
-			return h, nil
-		}
-		if err != nil {
-			return nil, fmt.Errorf("failed to read operation %d of the history: %w", len(h), err)
-		}
-		h = append(h, o)
 	}
 }

@@ -1,10 +1,12 @@
-package history
+package serializable
 
 import (
 	"cmp"
 	"maps"
 	"math"
 	"slices"
+
+	"github.com/kvorum/kvorum/internal/hammer/history"
 )
 
 // version is one write to a key, as inferred from the history.
@@ -12,20 +14,20 @@ type version struct {
 	revision int64
 	value    string
 	deleted  bool
-	by       *Operation
+	by       *history.Operation
 }
 
 // versionIndex is the store's content over time, as inferred from a history.
 type versionIndex struct {
-	history History
+	all history.History
 	// writers maps each value to the index of the operation that wrote it.
 	writers map[string]int
 	// versions holds the known writes of each key, in revision order.
 	versions map[string][]version
 }
 
-func newVersionIndex(h History) (*versionIndex, error) {
-	writers, err := h.validate()
+func newVersionIndex(h history.History) (*versionIndex, error) {
+	writers, err := h.Validate()
 	if err != nil {
 		return nil, err
 	}
@@ -38,7 +40,7 @@ func newVersionIndex(h History) (*versionIndex, error) {
 
 // Snapshots checks that every read, including stale ones, returns the last write to each key at or
 // before the read's revision. A write with an unknown outcome counts if its value was observed.
-func Snapshots(h History) error {
+func Snapshots(h history.History) error {
 	p, err := newVersionIndex(h)
 	if err != nil {
 		return err
@@ -46,23 +48,23 @@ func Snapshots(h History) error {
 	keys := slices.Sorted(maps.Keys(p.versions))
 	for i := range h {
 		o := &h[i]
-		if o.Outcome != Done || o.writes() {
+		if o.Outcome != history.Done || o.Writes() {
 			continue
 		}
 		for _, kv := range o.KVs {
-			if !o.covers(kv.Key) {
-				return violation("snapshots", []*Operation{o},
+			if !o.Covers(kv.Key) {
+				return history.NewViolation("snapshots", []*history.Operation{o},
 					"a read returned key %q, which is outside the requested range", kv.Key)
 			}
 			if kv.ModRevision > o.Revision {
-				return violation("snapshots", []*Operation{o},
+				return history.NewViolation("snapshots", []*history.Operation{o},
 					"a read at revision %d returned key %q with the later mod revision %d",
 					o.Revision, kv.Key,
 					kv.ModRevision)
 			}
 		}
 		for _, key := range keys {
-			if !o.covers(key) {
+			if !o.Covers(key) {
 				continue
 			}
 			if v := p.checkKey(o, key, o.Return); v != nil {
@@ -75,16 +77,16 @@ func Snapshots(h History) error {
 
 // versionsByKey collects the known writes of each key in revision order, and checks that a key has
 // one value per revision.
-func versionsByKey(h History) (map[string][]version, error) {
+func versionsByKey(h history.History) (map[string][]version, error) {
 	versions := map[string][]version{}
 	for i := range h {
 		o := &h[i]
-		if o.Outcome != Done {
+		if o.Outcome != history.Done {
 			continue
 		}
-		if o.wrote() {
+		if o.Wrote() {
 			versions[o.Key] = append(versions[o.Key], version{
-				o.Revision, o.Value, o.Kind == Delete, o,
+				o.Revision, o.Value, o.Kind == history.Delete, o,
 			})
 		}
 		for _, kv := range o.KVs {
@@ -99,7 +101,7 @@ func versionsByKey(h History) (map[string][]version, error) {
 		for i := 1; i < len(list); i++ {
 			a, b := list[i-1], list[i]
 			if a.revision == b.revision && (a.value != b.value || a.deleted != b.deleted) {
-				return nil, violation("snapshots", []*Operation{a.by, b.by},
+				return nil, history.NewViolation("snapshots", []*history.Operation{a.by, b.by},
 					"key %q has two different values at revision %d", key, a.revision)
 			}
 		}
@@ -112,7 +114,7 @@ func versionsByKey(h History) (map[string][]version, error) {
 
 // checkKey compares what o returned for key with the last known write at or before o's revision.
 // before is the time by which the read completed.
-func (p *versionIndex) checkKey(o *Operation, key string, before int64) *Violation {
+func (p *versionIndex) checkKey(o *history.Operation, key string, before int64) *history.Violation {
 	revision, list := o.Revision, p.versions[key]
 	n, found := slices.BinarySearchFunc(list, revision, func(v version, r int64) int {
 		return cmp.Compare(v.revision, r)
@@ -120,21 +122,21 @@ func (p *versionIndex) checkKey(o *Operation, key string, before int64) *Violati
 	if found {
 		n++
 	}
-	kv, present := o.find(key)
+	kv, present := o.Find(key)
 	if n == 0 { // any key that o returned is itself among the versions
 		return nil
 	}
 	last := list[n-1]
 	switch {
 	case present && last.revision != kv.ModRevision:
-		return violation("snapshots", []*Operation{last.by, o},
+		return history.NewViolation("snapshots", []*history.Operation{last.by, o},
 			"key %q at revision %d has mod revision %d, although it was written at revision %d",
 			key,
 			revision, kv.ModRevision, last.revision)
 	case present:
 		return p.checkOrigin(o, kv, before)
-	case !last.deleted && !mayBeDeleted(key, before, p.history):
-		return violation("snapshots", []*Operation{last.by, o},
+	case !last.deleted && !mayBeDeleted(key, before, p.all):
+		return history.NewViolation("snapshots", []*history.Operation{last.by, o},
 			"key %q is missing at revision %d, although it was written at revision %d", key,
 			revision, last.revision)
 	}
@@ -142,18 +144,20 @@ func (p *versionIndex) checkKey(o *Operation, key string, before int64) *Violati
 }
 
 // checkOrigin checks that kv, which o returned, matches a write in the history.
-func (p *versionIndex) checkOrigin(o *Operation, kv KV, before int64) *Violation {
+func (p *versionIndex) checkOrigin(
+	o *history.Operation, kv history.KV, before int64,
+) *history.Violation {
 	at, ok := p.writers[kv.Value]
 	if !ok {
-		return violation("snapshots", []*Operation{o},
+		return history.NewViolation("snapshots", []*history.Operation{o},
 			"key %q has the value %q, which no client wrote", kv.Key, kv.Value)
 	}
-	w := &p.history[at]
-	if w.Key == kv.Key && w.Call <= before && (w.Outcome == Unknown ||
-		w.wrote() && w.Revision == kv.ModRevision) {
+	w := &p.all[at]
+	if w.Key == kv.Key && w.Call <= before && (w.Outcome == history.Unknown ||
+		w.Wrote() && w.Revision == kv.ModRevision) {
 		return nil
 	}
-	return violation("snapshots", []*Operation{w, o},
+	return history.NewViolation("snapshots", []*history.Operation{w, o},
 		"key %q has the value %q at mod revision %d, which does not match the write of that value",
 		kv.Key, kv.Value,
 		kv.ModRevision)
@@ -161,23 +165,24 @@ func (p *versionIndex) checkOrigin(o *Operation, kv KV, before int64) *Violation
 
 // mayBeDeleted reports whether a delete with an unknown outcome may have removed key before the
 // given time.
-func mayBeDeleted(key string, before int64, h History) bool {
-	return slices.ContainsFunc(h, func(o Operation) bool {
-		return o.Outcome == Unknown && o.Kind == Delete && o.covers(key) && o.Call <= before
+func mayBeDeleted(key string, before int64, h history.History) bool {
+	return slices.ContainsFunc(h, func(o history.Operation) bool {
+		return o.Outcome == history.Unknown && o.Kind == history.Delete && o.Covers(key) &&
+			o.Call <= before
 	})
 }
 
 // Acknowledged checks the final content of the store at revision against the history. Every
 // acknowledged write must be present, unless a later write replaced it. It returns a *Violation for
 // a lost write.
-func Acknowledged(h History, final []KV, revision int64) error {
-	read := Operation{
-		Client: -1, Kind: Range, Key: "", End: "\xff\xff\xff\xff", Outcome: Done,
+func Acknowledged(h history.History, final []history.KV, revision int64) error {
+	read := history.Operation{
+		Client: -1, Kind: history.Range, Key: "", End: "\xff\xff\xff\xff", Outcome: history.Done,
 		Revision: revision, KVs: final,
 	}
 	for i := range h {
-		if o := &h[i]; o.wrote() && o.Revision > revision {
-			return violation("acknowledged", []*Operation{o},
+		if o := &h[i]; o.Wrote() && o.Revision > revision {
+			return history.NewViolation("acknowledged", []*history.Operation{o},
 				"the store's final revision %d is lower than that of an acknowledged write",
 				revision)
 		}

@@ -154,7 +154,8 @@ func (w *workload) waitRounds(n int64) {
 // run increments a counter in a ConfigMap, and creates a Secret in each round. It deletes every
 // second one.
 func (w *workload) run(stop context.Context, name string) {
-	configs, secrets := w.client.CoreV1().ConfigMaps("default"), w.client.CoreV1().Secrets("default")
+	configs, secrets := w.client.CoreV1().ConfigMaps("default"),
+		w.client.CoreV1().Secrets("default")
 	w.request(apierrors.IsAlreadyExists, func(ctx context.Context) error {
 		_, err := configs.Create(ctx, &core.ConfigMap{
 			ObjectMeta: meta.ObjectMeta{Name: name}, Data: map[string]string{"n": "0"},

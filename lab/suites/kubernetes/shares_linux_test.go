@@ -66,7 +66,8 @@ func TestFullQuotaWithShares(t *testing.T) {
 			w.mustKubectl("delete", "widget", "w0", "--wait=false")
 			w.mustKubectl("patch", "widget", "w0", "w1", "--type=merge", "-p", release)
 			w.mustKubectl("delete", "widget", "w1")
-			if left := w.mustKubectl("get", "widget", "w0", "w1", "--ignore-not-found"); left != "" {
+			if left := w.mustKubectl("get", "widget", "w0", "w1",
+				"--ignore-not-found"); left != "" {
 				t.Errorf("these widgets are left:\n%s", left)
 			}
 		})

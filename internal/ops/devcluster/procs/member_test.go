@@ -45,7 +45,8 @@ func helper(mode string) int {
 // newHelper configures a member that runs the helper.
 func newHelper(t *testing.T, mode string) *Member {
 	m := &Member{
-		Name: "m1", Command: []string{os.Args[0], "serve"}, Env: []string{helperVariable + "=" + mode},
+		Name: "m1", Command: []string{os.Args[0], "serve"},
+		Env: []string{helperVariable + "=" + mode},
 		Log: filepath.Join(t.TempDir(), "m1.log"),
 	}
 	t.Cleanup(func() { _ = m.Kill() })

@@ -93,7 +93,8 @@ func TestCommandLinesThatExit(t *testing.T) {
 			request: "ETCD_HEARTBEAT_INTERVAL=x", response: fmt.Sprint("exit ", status),
 		})
 		status, _ = runProgram(t, program, nil, "--help")
-		sides[name] = append(sides[name], step{request: "--help", response: fmt.Sprint("exit ", status)})
+		sides[name] = append(sides[name],
+			step{request: "--help", response: fmt.Sprint("exit ", status)})
 	}
 	compareSteps(t, sides["etcd"], sides["subject"])
 }
