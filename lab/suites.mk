@@ -31,7 +31,8 @@ ARM64_PACKAGES = $(QUICK_PACKAGES) ./replica/raftlog ./internal/storage/...
 SAFETY_PACKAGES = ./replica/core ./internal/raft/driver ./replica/raftlog ./internal/kv/lease \
 	./internal/member/lessor ./internal/kv/auth ./internal/raft/history ./internal/raft/quorum \
 	./internal/lifecycle ./internal/feature/logical ./internal/storage/restore \
-	$(addprefix ./internal/member/,health admission integrity access)
+	./internal/storage/restoreplan ./internal/raft/historyfile ./internal/cluster/health \
+	$(addprefix ./internal/member/,admission integrity access)
 # The files that decide which data survives, for the suite mutation-decisions.
 DECISION_FILES = internal/lifecycle/decide.go $(addprefix internal/recovery/,choice.go order.go quorum.go) \
 	$(addprefix internal/feature/logical/,activate.go divergence.go merge.go removal.go retention.go step.go \

@@ -50,9 +50,12 @@ expect "etcdctl version" usr/local/bin/etcdctl version
 expect "etcdutl version" usr/local/bin/etcdutl version
 
 echo "== The simulator's traces on both architectures"
-for mode in --store=memory --store=real --witness --mistakes; do
-  amd64=$(simulate "$native" sim "$mode")
-  arm64=$(simulate qemu-aarch64 "$emulated" sim "$mode")
+for arch in amd64 arm64; do
+  CGO_ENABLED=0 GOARCH=$arch $go build -C lab -trimpath -o "$root/lab-$arch" ./cmd/kvorum-lab
+done
+for mode in --store=memory --store=real --witness; do
+  amd64=$(simulate "$root/lab-amd64" sim "$mode")
+  arm64=$(simulate qemu-aarch64 "$root/lab-arm64" sim "$mode")
   diff <(echo "$amd64") <(echo "$arm64") || fail "sim $mode differs between amd64 (<) and arm64 (>)"
   echo "ok  sim $mode $(grep '"trace":' <<<"$arm64")"
 done

@@ -87,7 +87,7 @@ var versionConstant = regexp.MustCompile(`(?m)^const Version = "(.+)"$`)
 // readVersion reads Kvorum's version from the source, because the binaries may be built for another
 // architecture.
 func readVersion(root string) (string, error) {
-	path := filepath.Join(root, "internal", "node", "config.go")
+	path := filepath.Join(root, "internal", "util", "buildinfo", "buildinfo.go")
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return "", fmt.Errorf("failed to read the version: %w", err)
