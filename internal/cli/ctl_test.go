@@ -198,8 +198,8 @@ func TestKvorumctlEndToEnd(t *testing.T) {
 		{"put", 2, "kvorumctl: put requires KEY and VALUE, for example: kvorumctl put"},
 		{"put|k|v|--ttl=1", 2, "kvorumctl lease grant"},
 		{"version", 0, "kvorumctl " + buildinfo.Version},
-		{"serve|--name|a", 2, `run "kvorum serve"`},
-		{"snapshot|restore|--help", 2, `run "kvorum snapshot restore"`},
+		{"serve|--name|a", 2, `"serve" is only in the server binary`},
+		{"snapshot|restore|--help", 2, `"snapshot restore" is only in the server binary`},
 		{"changes|--archive=a", 2, "only in the server binary"},
 	} {
 		self, _ := os.Executable()

@@ -52,7 +52,8 @@ func (p *Program) referToKvorum(root *cobra.Command, missing string) {
 		cmdutil.InsteadOfFlag(parent, flag, "it is only in the server binary, kvorum")
 		return
 	}
-	text := fmt.Sprintf("%q is only in the server binary: run \"kvorum %[1]s\"", missing)
+	text := fmt.Sprintf("%q is only in the server binary: run the same command with kvorum",
+		missing)
 	parent.AddCommand(&cobra.Command{
 		Use: last, Long: text, Hidden: true, DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error { return usage.Errorf("%s", text) },

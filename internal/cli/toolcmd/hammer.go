@@ -25,7 +25,8 @@ leases and locks. The exit status is then 0 if all guarantees held and 3 if one 
 violation, the command prints the smallest part of the history that shows it, and a command line
 that repeats the run.
 
-See docs/reference/hammer.md for the workloads, checks and faults.`,
+See docs/reference/hammer.md for the workloads, checks and faults. Network and disk faults require
+"kvorum-lab hammer".`,
 		Example: `  kvorum hammer
   kvorum hammer --clients 100 --duration 10s --verify --report report.html
   kvorum hammer --rate 5000 --mix put=20,get=80

@@ -15,6 +15,10 @@ const ExitViolation = 3
 // errInterrupted is returned if the benchmark was interrupted.
 var errInterrupted = errors.New("interrupted: the results cover only part of the run")
 
+// errNoFault is returned if faults were requested, but the benchmark ended before the first.
+var errNoFault = errors.New("no fault was injected, because the run ended first: increase " +
+	"--duration or --total, or decrease --fault-every")
+
 // errInconclusive is returned if verification could not be completed.
 var errInconclusive = usage.Unavailable(
 	errors.New("verification is inconclusive: could not confirm that all " +

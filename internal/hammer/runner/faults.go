@@ -42,8 +42,9 @@ func (f *faultFlags) add(flags *pflag.FlagSet, known []FaultKind, cluster string
 // rest. That value is optional, so "--faults kill" is parsed as a flag followed by an argument.
 func (f *Flags) Arguments(args []string) (left []string) {
 	for _, arg := range args {
-		_, err := NewPlan(f.faults.known, arg, time.Minute, 0)
-		if f.faults.kinds == AnyFault && err == nil {
+		// An unknown fault is consumed too, so that its error lists the known ones.
+		isEndpoint := strings.Contains(arg, ":")
+		if f.faults.kinds == AnyFault && !isEndpoint {
 			f.faults.kinds = arg
 		} else {
 			left = append(left, arg)

@@ -261,6 +261,11 @@ func (f *Flags) Run(ctx context.Context, version string, out, errOut io.Writer) 
 		}
 		err = res.report(out, errOut, f.output, page)
 	}
+	hasFaults := func(run *Run) bool { return len(run.Faults) > 0 }
+	if err == nil && !steps[0].faults.None() && !slices.ContainsFunc(res.Runs, hasFaults) {
+		// A passed check would be taken for proof that the cluster survives the faults.
+		err = errNoFault
+	}
 	s.reportGrowth(ctx, errOut)
 	if s.lab != nil {
 		err = errors.Join(err, s.lab.Stop(res.shouldKeepLogs(ctx, err), errOut))

@@ -530,7 +530,8 @@ func TestOptionalFlagValues(t *testing.T) {
 		"--faults kill,pause": "--faults=kill,pause",
 		"--faults":            "--faults=any",
 		"--faults=stop kill":  "--faults=stop, left kill",
-		"--faults fire":       "--faults=any, left fire",
+		"--faults fire":       "--faults=fire",
+		"--faults h:1":        "--faults=any, left h:1",
 		"./etcd":              ", left ./etcd",
 	} {
 		f := &Flags{}

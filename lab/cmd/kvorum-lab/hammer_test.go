@@ -131,3 +131,17 @@ func TestFailedRecoveryIsAViolation(t *testing.T) {
 		t.Error(out)
 	}
 }
+
+func TestRunWithoutAFaultFails(t *testing.T) {
+	testrun.RequireE2E(t)
+	if testrun.InSubprocess(t, nil) {
+		return
+	}
+	t.Setenv(forgetfulVariable, "yes")
+	t.Setenv("TMPDIR", t.TempDir())
+	out, status := runHammer(t, "--server="+os.Args[0], "--members=1", "--faults=kill",
+		"--fault-every=1h", "--total=10", "--warm-up=0", "--clients=2", "--keys=10", "--timeout=1m")
+	if status != 1 || !strings.Contains(out, "no fault was injected") {
+		t.Errorf("exit status %d: %s", status, out)
+	}
+}
