@@ -23,6 +23,7 @@ import (
 
 	"github.com/kvorum/kvorum/client"
 	"github.com/kvorum/kvorum/internal/feature/logical"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/tlsconfig"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
@@ -31,6 +32,7 @@ import (
 // and loss, as in tls.md. After each step, it tries every credential that it has seen on every
 // route of every member. Meanwhile, no request of another client may fail.
 func TestCredentials(t *testing.T) {
+	testrun.RequireFull(t)
 	if testing.Short() {
 		t.Skip("takes a minute")
 	}

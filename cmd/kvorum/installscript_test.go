@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"filippo.io/age"
+
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 )
 
 // fakeRoot replaces what install.sh needs from root and from systemd. Every start runs the file
@@ -89,6 +91,7 @@ func (m scriptMachine) install(options string, status int, want ...string) {
 }
 
 func TestInstallScriptKeepsSettings(t *testing.T) {
+	testrun.RequireFull(t)
 	if runInSubprocess(t) {
 		return
 	}
@@ -251,6 +254,7 @@ func TestInstallScriptDoesNotReactivateAnArchiveKey(t *testing.T) {
 }
 
 func TestInstallScriptSkipsNoStepOfARotation(t *testing.T) {
+	testrun.RequireFull(t)
 	if runInSubprocess(t) {
 		return
 	}
@@ -271,6 +275,7 @@ func TestInstallScriptSkipsNoStepOfARotation(t *testing.T) {
 }
 
 func TestInstallScriptReportsAFailedStart(t *testing.T) {
+	testrun.RequireFull(t)
 	if runInSubprocess(t) {
 		return
 	}
@@ -291,6 +296,7 @@ func TestInstallScriptReportsAFailedStart(t *testing.T) {
 }
 
 func TestInstallScriptDoesNotRetryAfterTheOperatorsStart(t *testing.T) {
+	testrun.RequireFull(t)
 	if runInSubprocess(t) {
 		return
 	}
@@ -355,6 +361,7 @@ func TestInstallScriptRejectsRevokedCertificates(t *testing.T) {
 }
 
 func TestInstallScriptRejectsRetiredCAs(t *testing.T) {
+	testrun.RequireFull(t)
 	if runInSubprocess(t) {
 		return
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kvorum/kvorum/internal/cli/cmdutil"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 )
 
 // These tests make an operator's mistake, which must not pass as a success.
@@ -78,6 +79,7 @@ func TestRemovalOfTheWrongMember(t *testing.T) {
 
 // TestLogicalClustersFromTwoPoints restores two members whose root is the same at both points.
 func TestLogicalClustersFromTwoPoints(t *testing.T) {
+	testrun.RequireFull(t)
 	if runInSubprocess(t) {
 		return
 	}

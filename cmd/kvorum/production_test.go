@@ -4,10 +4,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 )
 
 // TestCheckProduction undoes items of the checklist in the cluster from "kvorum init".
 func TestCheckProduction(t *testing.T) {
+	testrun.RequireFull(t)
 	if runInSubprocess(t) {
 		return
 	}

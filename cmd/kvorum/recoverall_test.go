@@ -4,6 +4,8 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 )
 
 // TestRecoveryOfAPartitionedMachineIsGivenUp recovers a machine although the others have a quorum.
@@ -44,6 +46,7 @@ func TestRecoveryOfAPartitionedMachineIsGivenUp(t *testing.T) {
 // logical cluster. Another one is deleted, and is recovered later, while the root's only member is
 // stopped.
 func TestRecoverFollowsTheNewerCatalog(t *testing.T) {
+	testrun.RequireFull(t)
 	if runInSubprocess(t) {
 		return
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/kvorum/kvorum/internal/cluster/health"
 	"github.com/kvorum/kvorum/internal/ops/memberops"
 	"github.com/kvorum/kvorum/internal/testutil/certtest"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/textutil"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
@@ -119,6 +120,7 @@ func (c *securedCluster) paste(line, pattern string) {
 }
 
 func TestRemediesOnASecuredCluster(t *testing.T) {
+	testrun.RequireFull(t)
 	if runInSubprocess(t) {
 		return
 	}
@@ -147,6 +149,7 @@ func TestRemediesOnASecuredCluster(t *testing.T) {
 }
 
 func TestRemedyMovesALogicalCluster(t *testing.T) {
+	testrun.RequireFull(t)
 	if runInSubprocess(t) {
 		return
 	}
@@ -327,6 +330,7 @@ func relayedCommands(t *testing.T) (all []string) {
 }
 
 func TestRelayedCommandsOnASecuredCluster(t *testing.T) {
+	testrun.RequireFull(t)
 	if runInSubprocess(t) {
 		return
 	}

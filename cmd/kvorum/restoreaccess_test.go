@@ -4,6 +4,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 )
 
 const asRoot, asBob = "--user=root:secret", "--user=bob:b"
@@ -31,6 +33,7 @@ func startShop(t *testing.T, dir string, flags ...string) (root, shop *served, p
 }
 
 func TestRepeatedRestoreUndoesARevival(t *testing.T) {
+	testrun.RequireFull(t)
 	if runInSubprocess(t) {
 		return
 	}
@@ -57,6 +60,7 @@ func TestRepeatedRestoreUndoesARevival(t *testing.T) {
 }
 
 func TestCreateFromSnapshotKeepsTheLatestUsers(t *testing.T) {
+	testrun.RequireFull(t)
 	if runInSubprocess(t) {
 		return
 	}

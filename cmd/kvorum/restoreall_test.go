@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restoreplan"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
@@ -41,6 +42,7 @@ func createTenant(t *testing.T, root *served, name string, flags ...string) *ser
 // TestRestoreAllStores loses the only machine of a root with logical clusters, and restores it in
 // each way.
 func TestRestoreAllStores(t *testing.T) {
+	testrun.RequireFull(t)
 	if runInSubprocess(t) {
 		return
 	}
@@ -123,6 +125,7 @@ func TestRestoreAllStores(t *testing.T) {
 // TestRecoverAllStores loses two of three machines, recovers as in a pod, and lets one of them
 // return with its outdated copies.
 func TestRecoverAllStores(t *testing.T) {
+	testrun.RequireFull(t)
 	if runInSubprocess(t) {
 		return
 	}

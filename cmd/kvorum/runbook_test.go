@@ -320,6 +320,7 @@ func TestRunbook(t *testing.T) {
 }
 
 func TestRunbookWithAutopilot(t *testing.T) {
+	testrun.RequireFull(t)
 	if runInSubprocess(t) {
 		return
 	}
@@ -346,6 +347,7 @@ func testRunbook(t *testing.T, autopilot bool) {
 
 // TestRunbookRehearsal executes the disaster recovery rehearsal against "kvorum up".
 func TestRunbookRehearsal(t *testing.T) {
+	testrun.RequireFull(t)
 	if runInSubprocess(t) {
 		return
 	}

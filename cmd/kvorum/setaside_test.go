@@ -7,11 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 	"github.com/kvorum/kvorum/internal/util/wait"
 )
 
 // TestRestoreOnlyTheRoot makes an operator's mistakes on the way. The tenant must survive them all.
 func TestRestoreOnlyTheRoot(t *testing.T) {
+	testrun.RequireFull(t)
 	if runInSubprocess(t) {
 		return
 	}

@@ -27,6 +27,7 @@ func newFounders(t *testing.T, dir string, names []string, flags ...string) (all
 // TestOldCopyResumesWithoutAQuorum restores the disk of a member that nothing can replace, because
 // the quorum needs it.
 func TestOldCopyResumesWithoutAQuorum(t *testing.T) {
+	testrun.RequireFull(t)
 	if runInSubprocess(t) {
 		return
 	}

@@ -4,6 +4,7 @@ import "testing"
 
 // TestUninstalledWithdrawals leaves out the steps that follow a revocation or a rotation.
 func TestUninstalledWithdrawals(t *testing.T) {
+	testrun.RequireFull(t)
 	if runInSubprocess(t) {
 		return
 	}

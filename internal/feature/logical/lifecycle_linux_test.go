@@ -293,6 +293,7 @@ func TestClustersRestartWithoutTheRoot(t *testing.T) {
 }
 
 func TestMoveKeepsWatchesAndLeases(t *testing.T) {
+	testrun.RequireFull(t)
 	f := startFleet(t, 3)
 	f.start(4, 5, 6)
 	f.awaitReady(4, 5, 6)
@@ -378,6 +379,7 @@ func TestDrainOfAMachineThatIsDown(t *testing.T) {
 
 // TestMachineMissesAMove covers a member whose peers have all left while it was down.
 func TestMachineMissesAMove(t *testing.T) {
+	testrun.RequireFull(t)
 	f := startFleet(t, 3)
 	f.start(4)
 	f.awaitReady(4)
@@ -447,6 +449,7 @@ func TestOldDiskConsultsItsPeers(t *testing.T) {
 }
 
 func TestOnlyCopyIsNotGivenUp(t *testing.T) {
+	testrun.RequireFull(t)
 	f := startFleet(t, 3)
 	f.start(4)
 	f.awaitReady(4)
@@ -546,6 +549,7 @@ func TestLostOrCorruptMemberIsReplaced(t *testing.T) {
 }
 
 func TestImportAndRestore(t *testing.T) {
+	testrun.RequireFull(t)
 	f := newFleet(t, 3)
 	store, err := archive.OpenDirectory(filepath.Join(f.dir, "archive"), true)
 	f.must(err)
@@ -671,6 +675,7 @@ func startArchivedFleet(t *testing.T) *fleet {
 }
 
 func TestRestoreAfterDeletionHasEveryWrite(t *testing.T) {
+	testrun.RequireFull(t)
 	f := startArchivedFleet(t)
 	req := f.request("a")
 	port := f.create(req)

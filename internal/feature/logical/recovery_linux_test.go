@@ -22,6 +22,7 @@ import (
 	"github.com/kvorum/kvorum/internal/storage/datadir"
 	"github.com/kvorum/kvorum/internal/storage/restore"
 	"github.com/kvorum/kvorum/internal/storage/restoreplan"
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
 )
 
 // recoverOn recovers the only logical cluster on a stopped machine, for its root or for another.
@@ -207,6 +208,7 @@ func TestRestoresDoNotOpenAccess(t *testing.T) {
 
 // TestRestoreWithAMachineDown also reaches a point from before an earlier restore by name.
 func TestRestoreWithAMachineDown(t *testing.T) {
+	testrun.RequireFull(t)
 	f := startArchivedFleet(t)
 	f.awaitLevel()
 	port := f.create(f.request("a"))
