@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvorum/kvorum/lab/harness"
 	"github.com/kvorum/kvorum/lab/load/rpc"
 )
 
@@ -105,8 +106,8 @@ func startCollector(t *testing.T, hold int) (*collector, generator) {
 	pb.RegisterKVServer(server, c)
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
-	g, err := (&testbed{dial: rpc.From(nil)}).newGenerator(t.Context(),
-		[]string{l.Addr().String()}, 2)
+	bed := &testbed{Cluster: &harness.Cluster{}, dial: rpc.From(nil)}
+	g, err := bed.newGenerator(t.Context(), []string{l.Addr().String()}, 2)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -94,7 +94,7 @@ func (c Config) measure(o operation, members [2]*member, results Results) error 
 			i := (turn + round + c.First) % len(members)
 			var err error
 			if outcomes[i], err = members[i].run(o, round); err != nil {
-				return fmt.Errorf("%s: %w", c.Systems[i].Program[0], err)
+				return fmt.Errorf("%s: %w", [2]string{"Kvorum", "etcd"}[i], err)
 			}
 		}
 		factor := 1

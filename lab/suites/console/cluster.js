@@ -15,7 +15,10 @@ import { until } from './wait.js';
 
 const here = (/** @type {string} */ path) => fileURLToPath(new URL(path, import.meta.url));
 export const binary = resolve(process.env.KVORUM_BIN ?? here('../../../bin/kvorum'));
-const folders = [here('../../../internal/api/console/page'), here('../../../internal/api/console/webui')];
+const folders = [
+  here('../../../internal/api/console/page'),
+  here('../../../internal/api/console/webui'),
+];
 
 /**
  * Each cluster has a block of ports to itself, so that test files can run concurrently. The blocks

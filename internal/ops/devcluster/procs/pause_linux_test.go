@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 )
 
 func TestAwaitPausedLeavesNoThreadRunning(t *testing.T) {
@@ -15,7 +16,7 @@ func TestAwaitPausedLeavesNoThreadRunning(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 100 {
-		if err := errors.Join(m.Pause(), m.AwaitPaused(DefaultReadyTimeout)); err != nil {
+		if err := errors.Join(m.Pause(), m.AwaitPaused(time.Minute)); err != nil {
 			t.Fatal(err)
 		}
 		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", m.PID()))

@@ -442,7 +442,9 @@ test('a malformed Kubernetes object is shown as bytes', async () => {
 
 test('compressed Kubernetes objects and CBOR are shown as YAML', async () => {
   const stored = (/** @type {string} */ name) =>
-    readFileSync(new URL(`../../../../internal/kv/kubeobject/testdata/${name}.bin`, import.meta.url));
+    readFileSync(
+      new URL(`../../../../internal/kv/kubeobject/testdata/${name}.bin`, import.meta.url),
+    );
   const deflated = (/** @type {string} */ object) =>
     Buffer.concat([Buffer.from('\0k8s\x01crc!\x01'), deflateRawSync(object)]);
   const spec = `spec:

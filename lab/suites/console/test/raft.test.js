@@ -163,7 +163,10 @@ test('an entry that a report omits for its size is not shown as missing', async 
 });
 
 test('the manual stages each scene, and the view agrees with the data directories', async () => {
-  const manual = readFileSync(new URL('../../../../docs/concepts/raft.md', import.meta.url), 'utf8');
+  const manual = readFileSync(
+    new URL('../../../../docs/concepts/raft.md', import.meta.url),
+    'utf8',
+  );
   const { page, errors, close } = await viewer.open(cluster.urls[1], 'log');
   await agree(page, 'node1', 'node2', 'node3');
   await page.waitForFunction(() => performance.getEntriesByName('all views').length > 0);

@@ -76,10 +76,7 @@ after(async () => {
  */
 async function open(width, runs, more) {
   const file = (/** @type {string} */ name) =>
-    readFileSync(
-      new URL(`../../../../internal/hammer/report/${name}`, import.meta.url),
-      'utf8',
-    );
+    readFileSync(new URL(`../../../../internal/hammer/report/${name}`, import.meta.url), 'utf8');
   const member = { endpoint: 'm1:2379', name: 'm1', id: '1', cluster: '2', version: '3.7.0' };
   const result = { members: [member], runs, ...more };
   const script = `import { h, draw } from './element.js'; import './chart.js';\n${file('page.js')}`;
