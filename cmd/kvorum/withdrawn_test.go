@@ -1,6 +1,10 @@
 package main
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/kvorum/kvorum/internal/testutil/testrun"
+)
 
 // TestUninstalledWithdrawals leaves out the steps that follow a revocation or a rotation.
 func TestUninstalledWithdrawals(t *testing.T) {
