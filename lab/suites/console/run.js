@@ -1,6 +1,7 @@
 /**
- * Runs all test files, and prints the duration of each. The tests spend much of their time waiting
- * for elections and for the page's polls, so several files run at once.
+ * Runs the test files that the arguments name, or all, and prints the duration of each. The tests
+ * spend much of their time waiting for elections and for the page's polls, so several files run at
+ * once.
  */
 import { readdirSync, statSync } from 'node:fs';
 import { basename, join } from 'node:path';
@@ -9,8 +10,9 @@ import { spec } from 'node:test/reporters';
 import { fileURLToPath } from 'node:url';
 
 const folder = fileURLToPath(new URL('test', import.meta.url));
+const named = process.argv.slice(2).map((name) => `${name}.test.js`);
 // The largest files take the longest, so they start first.
-const files = readdirSync(folder)
+const files = (named.length ? named : readdirSync(folder))
   .filter((name) => name.endsWith('.test.js'))
   .map((name) => join(folder, name))
   .sort((a, b) => statSync(b).size - statSync(a).size);
