@@ -23,7 +23,7 @@ export default [
     },
   },
   {
-    files: ['test/**/*.js'],
+    files: ['lab/suites/console/**/*.js'],
     languageOptions: { globals: { ...globals.node, ...globals.browser } },
   },
 ];
